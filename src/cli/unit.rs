@@ -15,7 +15,7 @@ use crate::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoic
 const KEYS: &str = "/etc/muster";
 
 /// Returns the unit of an agent with these options. Stricter protection is impossible, because the
-/// agent changes kernel settings, loads a module, and looks up the owners of ports.
+/// agent changes kernel settings, loads a module, thaws containers, and looks up the owners of ports.
 ///
 /// # Errors
 ///
@@ -62,8 +62,7 @@ TimeoutStartSec=120
 TimeoutStopSec=15
 LimitNOFILE=65536
 OOMScoreAdjust=-500
-{state}{protection}ProtectControlGroups=yes
-ProtectHostname=yes
+{state}{protection}ProtectHostname=yes
 NoNewPrivileges=yes
 LockPersonality=yes
 MemoryDenyWriteExecute=yes

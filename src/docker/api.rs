@@ -14,6 +14,7 @@ mod direct;
 mod error;
 mod exec;
 mod files;
+mod freezer;
 mod hijack;
 mod images;
 mod layers;
@@ -25,6 +26,7 @@ mod names;
 mod network_names;
 mod networks;
 mod observe;
+mod pauses;
 mod registries;
 mod reload;
 mod secrets;
@@ -297,7 +299,7 @@ impl Engine for DockerApi {
     }
 
     async fn pause(&self, id: &str, paused: bool) -> Result<(), EngineError> {
-        signals::pause(&self.link, id, paused).await
+        pauses::set(&self.link, id, paused).await
     }
 
     async fn signal(&self, id: &str, signal: &str) -> Result<(), EngineError> {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use muster::docker::Engine;
 use muster::docker::api::DockerApi;
 use muster::docker::contract::{Base, Programs, run_all};
 
@@ -74,6 +75,31 @@ fn a_real_docker_keeps_the_contract() {
     assert!(outcomes.len() >= 40, "only {} checks ran", outcomes.len());
     assert!(broken.is_empty(), "{} of {}:\n{}", broken.len(), outcomes.len(), broken.join("\n"));
     assert_eq!(lab.docker("h1", &["ps", "-aq"]), "", "checks leave nothing behind");
+}
+
+/// Health checks start commands at any moment. Docker 20.10 blocks forever if a pause freezes one during its start,
+/// which happens in about one of five attempts here.
+#[test]
+fn a_container_continues_after_a_pause_while_commands_start_in_it() {
+    let Some(lab) = Lab::start(1) else { return };
+    lab.load("h1", &["busybox:1"]);
+    lab.docker("h1", &["run", "-d", "--name", "busy", "busybox:1", "sleep", "1d"]);
+    let folder = lab.folder("commands");
+    let commands = "for i in $(seq 2000); do docker exec busy true && echo >>started; done";
+    for name in ["first", "second"] {
+        lab.spawn_in("h1", name, &folder, &["sh", "-c", commands]);
+    }
+    let n_started = || std::fs::read(folder.join("started")).unwrap_or_default().len();
+    let (root, socket) = lab.docker_socket("h1");
+    let engine = DockerApi::connect_below(&root, &socket).expect("it is a unix socket");
+    let runtime = tokio::runtime::Runtime::new().expect("there are threads");
+    for _ in 0..20 {
+        let before = n_started();
+        wait_for("a command runs in the container", SOON, || n_started() > before);
+        runtime.block_on(engine.pause("busy", true)).expect("it is paused");
+        assert_eq!(lab.docker("h1", &["inspect", "-f", "{{.State.Status}}", "busy"]), "paused");
+        runtime.block_on(engine.pause("busy", false)).expect("it continues");
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Stops, pauses and signals containers.
+//! Stops and signals containers.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bollard::query_parameters::{KillContainerOptions, StopContainerOptions};
 
 use super::containers::inspect;
 use super::error::absent_is_none;
-use super::session::{ASK_LIMIT, Link, MAKE_LIMIT, STOP_MARGIN};
+use super::session::{ASK_LIMIT, Link, STOP_MARGIN};
 use crate::EngineError;
 
 /// Docker's default grace period.
@@ -26,23 +26,6 @@ pub(super) async fn stop(link: &Link, id: &str, timeout: Option<u32>) -> Result<
     let answer = link
         .call(&format!("stop container `{id}`"), limit, |docker| async move {
             docker.stop_container(id, options).await
-        })
-        .await;
-    absent_is_none(answer).map(|_| ())
-}
-
-pub(super) async fn pause(link: &Link, id: &str, paused: bool) -> Result<(), EngineError> {
-    let state = inspect(link, id).await?.and_then(|told| told.state).unwrap_or_default();
-    if state.running != Some(true) || state.paused == Some(paused) {
-        return Ok(());
-    }
-    let action = if paused { "pause" } else { "unpause" };
-    let answer = link
-        .call(&format!("{action} container `{id}`"), MAKE_LIMIT, |docker| async move {
-            match paused {
-                true => docker.pause_container(id).await,
-                false => docker.unpause_container(id).await,
-            }
         })
         .await;
     absent_is_none(answer).map(|_| ())

@@ -1,0 +1,98 @@
+//! The kernel's freezer of a container. Docker pauses containers with it; this module only repairs a pause that has
+//! blocked Docker.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+/// Where cgroups are mounted.
+const ROOT: &str = "/sys/fs/cgroup";
+/// Maximum time until all processes have stopped. Only those that wait for a disk take a moment.
+const FREEZE_MAX: Duration = Duration::from_secs(10);
+/// Polling interval for that.
+const LOOK: Duration = Duration::from_millis(5);
+
+/// The cgroup of a container, in the hierarchy with the freezer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Freezer {
+    V1(PathBuf),
+    V2(PathBuf),
+}
+
+impl Freezer {
+    /// Finds the freezer of a container by its full id. Returns `None` if none of its processes is visible.
+    pub(super) fn of(container: &str) -> Option<Self> {
+        let processes = fs::read_dir("/proc").ok()?.flatten();
+        let mut groups =
+            processes.filter_map(|one| fs::read_to_string(one.path().join("cgroup")).ok());
+        groups.find_map(|groups| Self::parse(&groups, container))
+    }
+
+    /// Reads `/proc/PID/cgroup`. The process may be in a group below that of the container.
+    fn parse(groups: &str, container: &str) -> Option<Self> {
+        let group = |controller: &str| {
+            let mut lines =
+                groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+            let (_, path) =
+                lines.find(|(names, _)| names.split(',').any(|one| one == controller))?;
+            let start = path.find(container)?;
+            let end = path[start..].find('/').map_or(path.len(), |length| start + length);
+            Some(Path::new(ROOT).join(controller).join(path[..end].trim_start_matches('/')))
+        };
+        group("freezer").map(Self::V1).or_else(|| group("").map(Self::V2))
+    }
+
+    /// Lets all processes continue.
+    pub(super) fn thaw(&self) -> io::Result<()> {
+        match self {
+            Self::V1(group) => fs::write(group.join("freezer.state"), "THAWED"),
+            Self::V2(group) => fs::write(group.join("cgroup.freeze"), "0"),
+        }
+    }
+
+    /// Stops all processes, and waits until they have stopped. Does nothing if they are frozen already.
+    pub(super) async fn freeze(&self) -> io::Result<()> {
+        let deadline = Instant::now() + FREEZE_MAX;
+        while !self.is_frozen()? {
+            if Instant::now() >= deadline {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            match self {
+                Self::V1(group) => fs::write(group.join("freezer.state"), "FROZEN")?,
+                Self::V2(group) => fs::write(group.join("cgroup.freeze"), "1")?,
+            }
+            sleep(LOOK).await;
+        }
+        Ok(())
+    }
+
+    fn is_frozen(&self) -> io::Result<bool> {
+        let (file, frozen) = match self {
+            Self::V1(group) => (group.join("freezer.state"), "FROZEN"),
+            Self::V2(group) => (group.join("cgroup.events"), "frozen 1"),
+        };
+        Ok(fs::read_to_string(file)?.lines().any(|line| line == frozen))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_group_of_a_container_is_found_in_both_versions() {
+        let parse = |groups| Freezer::parse(groups, "c0ffee");
+        assert_eq!(
+            parse("7:cpu,cpuacct:/docker/c0ffee\n6:freezer:/docker/c0ffee\n0::/docker/c0ffee\n"),
+            Some(Freezer::V1("/sys/fs/cgroup/freezer/docker/c0ffee".into()))
+        );
+        assert_eq!(
+            parse("0::/system.slice/docker-c0ffee.scope/init.scope\n"),
+            Some(Freezer::V2("/sys/fs/cgroup/system.slice/docker-c0ffee.scope".into()))
+        );
+        assert_eq!(parse("6:freezer:/\n0::/system.slice/docker.service\n"), None);
+    }
+}

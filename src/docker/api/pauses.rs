@@ -1,0 +1,87 @@
+//! Pauses containers and lets them continue.
+//!
+//! A pause can freeze a command that is just being started in the container, such as a health check. Docker 20.10 then
+//! waits for the command with a lock that it also needs to inspect and to unpause the container, so the container
+//! would never continue. In that case it is thawed without Docker until the command has started, and frozen again.
+
+use std::time::Duration;
+
+use bollard::models::ContainerState;
+use bollard::query_parameters::ListContainersOptions;
+use tokio::time::timeout;
+
+use super::containers::inspect;
+use super::error::absent_is_none;
+use super::freezer::Freezer;
+use super::session::{ASK_LIMIT, Link, MAKE_LIMIT};
+use crate::EngineError;
+
+/// Time without a response about a paused container after which Docker counts as blocked. If it is only slow, the
+/// container runs for a moment, before the pause is reported or while it is being ended anyway.
+const BLOCKED: Duration = Duration::from_millis(500);
+
+/// Pauses or unpauses a container, given by name or id.
+pub(super) async fn set(link: &Link, id: &str, paused: bool) -> Result<(), EngineError> {
+    let state = settle(link, id).await?;
+    if state.running != Some(true) || state.paused == Some(paused) {
+        return Ok(());
+    }
+    let action = if paused { "pause" } else { "unpause" };
+    let answer = link
+        .call(&format!("{action} container `{id}`"), MAKE_LIMIT, |docker| async move {
+            match paused {
+                true => docker.pause_container(id).await,
+                false => docker.unpause_container(id).await,
+            }
+        })
+        .await;
+    if absent_is_none(answer)?.is_some() && paused {
+        settle(link, id).await?;
+    }
+    Ok(())
+}
+
+/// Returns the state of a container once Docker responds about it, and the kernel agrees if it is paused.
+async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
+    let told = match timeout(BLOCKED, inspect(link, id)).await {
+        Ok(told) => told,
+        Err(_) => {
+            if let Some(freezer) = paused_id(link, id).await?.as_deref().and_then(Freezer::of) {
+                tracing::info!(container = id, "thawing a paused container that blocks Docker");
+                if let Err(error) = freezer.thaw() {
+                    tracing::warn!(container = id, %error, "cannot thaw the container");
+                }
+            }
+            inspect(link, id).await
+        }
+    };
+    let told = told?.unwrap_or_default();
+    let state = told.state.unwrap_or_default();
+    // Also after an earlier attempt that ended halfway: Docker cannot unpause a container that is not frozen.
+    if state.paused == Some(true)
+        && let Some(freezer) = told.id.as_deref().and_then(Freezer::of)
+    {
+        freezer.freeze().await.map_err(|error| EngineError::Refused {
+            action: format!("freeze container `{id}`"),
+            status: 500,
+            detail: error.to_string(),
+        })?;
+    }
+    Ok(state)
+}
+
+/// Returns the full id of a container if it is paused. Listings do not need its lock.
+async fn paused_id(link: &Link, id: &str) -> Result<Option<String>, EngineError> {
+    let filters = [("status".to_owned(), vec!["paused".to_owned()])].into();
+    let options = ListContainersOptions { filters: Some(filters), ..Default::default() };
+    let paused = link
+        .call("list paused containers", ASK_LIMIT, |docker| async move {
+            docker.list_containers(Some(options)).await
+        })
+        .await?;
+    let name = format!("/{id}");
+    Ok(paused.into_iter().find_map(|one| {
+        let is_named = one.names.is_some_and(|names| names.contains(&name));
+        one.id.filter(|full| is_named || full == id)
+    }))
+}
