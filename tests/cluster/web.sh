@@ -21,7 +21,14 @@ services:
     stop_signal: SIGKILL
     configs: [{ source: sockets, target: /sockets.py }]
     x-ingress: { host: $SOCKET, port: 80 }
+  upload:
+    image: python:3.11-slim
+    command: [python3, /uploads.py]
+    stop_signal: SIGKILL
+    configs: [{ source: uploads, target: /uploads.py }]
+    x-ingress: { host: $SITE, path: /upload, port: 80 }
 configs:
+  uploads: { file: $HERE/uploads.py }
   sockets: { file: $HERE/sockets.py }
   page:
     content: |
@@ -31,7 +38,6 @@ configs:
       events { worker_connections 30000; }
       http {
         access_log off;
-        client_max_body_size 0;
         keepalive_requests 1000000000;
         server { listen 80 backlog=4096; location / { return 200 "the page of a small service\n"; } }
       }
@@ -39,11 +45,15 @@ YAML
   (cd "$WORK/web" && lab exec h1 "$MUSTER" up) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
 }
 
+address_of() { # SERVICE
+  lab exec h1 docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' \
+    "$(lab exec h1 docker ps -q --filter "label=muster.service=$1")"
+}
+
 # Each forwards requests to the page on its own ports.
 start_peers() {
   local at="$WORK/web" page
-  page=$(lab exec h1 docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' \
-    "$(lab exec h1 docker ps -q --filter ancestor=nginx:1)")
+  page=$(address_of page)
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout "$at/key.pem" -out "$at/cert.pem" \
     -days 2 -subj "/CN=$SITE" -addext "subjectAltName=DNS:$SITE" 2>/dev/null
   cat "$at/cert.pem" "$at/key.pem" >"$at/both.pem"
@@ -68,6 +78,10 @@ http {
       proxy_pass http://page;
       proxy_http_version 1.1;
       proxy_set_header Connection "";
+    }
+    location /upload {
+      proxy_pass http://$(address_of upload);
+      proxy_http_version 1.1;
       proxy_request_buffering off;
     }
   }
@@ -114,10 +128,14 @@ load_page() { # PORT [OPTION…]
   printf '%.0f %s\n' "$rate" "$(cut -f 3 "$log" | sort -n | awk '{ t[NR] = $1 } END { printf "%.1f", t[int(NR * 0.99)] / 1000 }')"
 }
 
-# Prints MB per second.
+# Prints MB per second. Fails unless the container has received everything.
 upload() { # PORT
-  lab exec outside sh -c "head -c ${UPLOAD_MB}MB /dev/zero | curl -skf --http1.1 -o /dev/null -w '%{speed_upload}' \
-    -T - --connect-to '::$(lab addr h1):$1' 'https://$SITE/'" | awk '{ printf "%.0f", $1 / 1e6 }'
+  local size=$((UPLOAD_MB * 1000000)) received speed
+  read -r received speed <<<"$(lab exec outside sh -c "head -c $size /dev/zero |
+    curl -skf --http1.1 -w ' %{speed_upload}' -T - -H 'Content-Length: $size' -H Transfer-Encoding: \
+      --connect-to '::$(lab addr h1):$1' 'https://$SITE/upload'")"
+  [[ $received == "$size" ]] || fail "through port $1, the container received \`$received\` of $size bytes"
+  echo $((${speed%.*} / 1000000))
 }
 
 ingress_mb() {
@@ -137,7 +155,7 @@ bench_requests() { # NAME OPTION…
 }
 
 bench_web() {
-  local port before uploads=() others=()
+  local port uploads=() others=()
   local tool
   with_muster || return 0
   for tool in nginx haproxy caddy h2load; do
@@ -152,13 +170,15 @@ bench_web() {
   bench_requests "HTTP/1.1" --h1 -c 64
   bench_requests "HTTP/2" -c 16 -m 16
   # In turns, as their speed depends on what the machine does at the moment.
-  for port in 1 2 3; do uploads+=("$(upload 443)") others+=("$(upload 8443)"); done
+  for port in 1 2 3; do
+    uploads+=("$(upload 443)")
+    others+=("$(upload 8443)")
+  done
   say "uploads: ${uploads[*]}, through nginx ${others[*]} MB/s"
   figure "upload of $UPLOAD_MB MB" "$(median "${uploads[@]}")" "nginx" "$(median "${others[@]}")" MB/s
-  before=$(ingress_mb)
+  say "after the uploads, the ingress has $(ingress_mb) MB"
   lab spawn outside sockets "$WORK/sockets.log" python3 "$HERE/sockets.py" open "$SOCKETS" "$(lab addr h1)" "$SOCKET"
   await 200 grep -q open "$WORK/sockets.log" || fail "no WebSockets: $(tail -n 3 "$WORK/sockets.log")"
   figure "ingress with $SOCKETS idle WebSockets" "$(ingress_mb)" "target" 180 MB
-  say "the ingress had $before MB before"
   lab down
 }
