@@ -25,8 +25,8 @@ const CYCLE_MAX: usize = 3;
 
 /// Crates that belong to one part of the program. The layers below it say in their own `Cargo.toml` what they use.
 const ROOMS: &[(&[&str], &[&str])] = &[
-    // A replica may be asked over TLS how it is. Web addresses need certificates.
-    (&["rustls"], &["src/agent/probes/tls.rs", "src/agent/certificates/"]),
+    // A replica may be asked over TLS how it is. Web addresses need certificates. Alerts and logs leave over TLS.
+    (&["rustls"], &["src/agent/probes/tls.rs", "src/agent/certificates/", "src/agent/outbound.rs"]),
     (&["axum", "tower"], &["src/api/"]),
     (&["clap", "indicatif", "comfy_table", "ratatui", "anstream"], &["src/cli/", "src/main.rs"]),
     (&["muster_dns"], &["src/agent/"]),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::alerts::send_test_here;
 use super::audit::Changed;
 use super::clock::wall_millis;
 use super::cluster::Cluster;
@@ -9,6 +10,7 @@ use super::handle::Agent;
 use super::rpc::{Answer, Request, decode, encode};
 use crate::api::{ApiError, Submitted};
 use crate::docker::Engine;
+use crate::doctor::{self, Standing};
 use crate::logic::Delta;
 use crate::logic::core::Event;
 use crate::model::HostId;
@@ -125,6 +127,13 @@ impl<E: Engine> Agent<E> {
                 let refused = |reason| Answer::Refused(ApiError::cluster(reason));
                 answer.await.map_or_else(refused, |()| Answer::Challenged)
             }
+            Request::TestChannel(receiver) => {
+                let sent = send_test_here(cluster, &receiver).await;
+                sent.map_or_else(Answer::Refused, |()| Answer::Sent)
+            }
+            Request::Failures => Answer::Failures(cluster.failures.all()),
+            Request::Check => Answer::Findings(self.check_here(cluster).await),
+            Request::Fix => Answer::Findings(doctor::fix(Standing::Member).await),
         }
     }
 }
@@ -158,6 +167,10 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::Restoring { .. }
         | Request::Promote { .. }
         | Request::Challenge { .. }
+        | Request::TestChannel(_)
+        | Request::Failures
+        | Request::Check
+        | Request::Fix
         | Request::Clock => return None,
     };
     Some(ApiError::user(format!("host `{from}` may not write a record of host `{owner}`")))

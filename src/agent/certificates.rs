@@ -19,7 +19,7 @@ mod stored;
 mod views;
 mod x509;
 
-pub(super) use self::views::expiries;
+pub(super) use self::views::{expiries, view};
 
 use async_trait::async_trait;
 

@@ -16,9 +16,11 @@ use super::changes::Changes;
 use super::core_handle::CoreHandle;
 use super::counts::Counts;
 use super::events::Events;
+use super::failures::Failures;
 use super::images::ImageFetcher;
 use super::images::cleanup::ManagedImages;
 use super::ingress::Ingress;
+use super::logs::archive::Archive;
 use super::measures::Measures;
 use super::observer::ObserverHandle;
 use super::renewal::Keys;
@@ -104,6 +106,10 @@ pub(super) struct Cluster<E> {
     pub(super) adoptions: Arc<Adoptions<E>>,
     /// Recent events.
     pub(super) events: Events,
+    /// Output of removed containers.
+    pub(super) archive: Archive,
+    /// Why alerts or logs cannot be delivered.
+    pub(super) failures: Failures,
     /// Resource usage of containers.
     pub(super) measures: Measures,
     /// Statistics of the agent.

@@ -7,8 +7,10 @@ use muster_dns::ResolvConf;
 use tokio::time::Instant;
 
 use super::adoption::Adoptions;
+use super::core_handle::CoreHandle;
 use super::images::{ImageFetcher, ImageRequest};
 use super::logins::login;
+use super::logs::archive::Archive;
 use super::progress::Progress;
 use super::requests::{add_search_domain, container, keep_anonymous, networks, volumes};
 use super::standby::takeover;
@@ -16,8 +18,9 @@ use super::volumes::{Mover, await_release};
 use crate::docker::{
     CreateContainer, CreateNetwork, CreateVolume, Engine, EngineError, Exec, ExecEnd,
 };
-use crate::logic::core::{Event, StandbyNews};
+use crate::logic::core::{Core, Event, StandbyNews};
 use crate::logic::operation::{Failure, Operation, RunReplica};
+use crate::logic::plan::runs::is_run_name;
 use crate::logic::vertical;
 use crate::model::{Farewell, Hook, Phase, Resize};
 
@@ -38,6 +41,8 @@ pub(super) struct Executor<E> {
     pub(super) mover: Arc<Mover<E>>,
     /// Projects of Docker Compose whose containers muster replaces.
     pub(super) adoptions: Arc<Adoptions<E>>,
+    /// Keeps the output of removed containers.
+    pub(super) archive: Archive,
     /// The cluster's id, for labels.
     pub(super) cluster: String,
 }
@@ -88,6 +93,7 @@ impl<E: Engine> Executor<E> {
             Operation::Remove { container, farewell } => {
                 self.take_leave(&container, farewell).await;
                 self.engine.stop(&container).await?;
+                self.save_logs(&container, &progress.core).await;
                 self.engine.remove(&container).await.map_err(Failure::from)
             }
             Operation::RemoveNetwork { name } => {
@@ -97,6 +103,21 @@ impl<E: Engine> Executor<E> {
                 self.adoptions.let_go(&name)?;
                 self.engine.remove_volume(&name).await.map_err(Failure::from)
             }
+        }
+    }
+
+    /// Saves the output of a container that is about to be removed. The output of runs is deleted with them.
+    async fn save_logs(&self, id: &str, core: &CoreHandle) {
+        let id = id.to_owned();
+        let find = move |core: &Core| {
+            let seen = core.machine().seen();
+            let found = seen.containers.iter().chain(&seen.steps).find(|one| one.id == id)?;
+            let revision = core.state().winner(&found.replica.app);
+            let is_run = revision.is_some_and(|one| is_run_name(one, &found.replica.service));
+            (!is_run).then(|| found.clone())
+        };
+        if let Ok(Some(container)) = core.look(find).await {
+            self.archive.save(Arc::clone(&self.engine), container).await;
         }
     }
 

@@ -1,52 +1,109 @@
-//! Streams the output of this host's containers line by line, across restarts of containers and Docker.
+//! Streams the output of this host's containers line by line, across restarts of containers and Docker. The
+//! `archive` keeps that of removed containers.
 
 mod access;
+pub(super) mod archive;
 mod container;
+mod previous;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
-use self::container::{Reader, short_id};
+use self::archive::Archive;
+pub(super) use self::container::LINES;
+use self::container::{LOOK, Reader, short_id};
+use super::cluster::Cluster;
 use super::core_handle::CoreHandle;
 use super::rpc::write_line;
-use crate::api::{LogLine, LogsQuery, LogsReader};
+use crate::api::{ApiError, Grep, LogLine, LogsQuery, LogsReader, Previous};
 use crate::docker::Engine;
-use crate::model::Container;
+use crate::logic::core::Core;
+use crate::model::{AppName, Container, ReplicaId};
 use crate::supervisor::Supervisor;
 
-/// Capacity of the channel to the reader. A slow reader slows down the containers' log streams.
-pub(super) const LINES: usize = 256;
-/// Polling interval for new and restarted containers while following.
-const LOOK: Duration = Duration::from_millis(500);
-
-/// Streams the log lines of this host's containers, or of its access logs.
+/// Streams the requested lines of this host's containers, or of its access logs.
+///
+/// # Errors
+///
+/// If the pattern is invalid.
 pub(super) fn local<E: Engine>(
-    engine: Arc<E>,
-    core: CoreHandle,
-    host: String,
+    cluster: &Cluster<E>,
     query: LogsQuery,
-    access: [PathBuf; 2],
-    supervisor: &Supervisor,
+) -> Result<mpsc::Receiver<LogLine>, ApiError> {
+    let grep = Grep::of(&query).map_err(ApiError::user)?;
+    let mut all = match query.access {
+        None => of_apps(cluster, [query.app.clone()].into(), query),
+        Some(form) => {
+            let (lines, inbox) = mpsc::channel(LINES);
+            let (files, host) = (cluster.ingress.logs(), cluster.settings.name.clone());
+            let read = access::read(files, (query, form), host, lines);
+            cluster.supervisor.spawn_until_stop("access log", read);
+            inbox
+        }
+    };
+    let Some(grep) = grep else { return Ok(all) };
+    let (matching, inbox) = mpsc::channel(LINES);
+    cluster.supervisor.spawn_until_stop("grep", async move {
+        // Both branches are cancel-safe.
+        while let Some(line) = tokio::select! {
+            line = all.recv() => line,
+            () = matching.closed() => None,
+        } {
+            if grep.matches(&line) && matching.send(line).await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(inbox)
+}
+
+/// Streams the lines of `apps` instead of the query's app; empty means all.
+pub(super) fn of_apps<E: Engine>(
+    cluster: &Cluster<E>,
+    apps: BTreeSet<AppName>,
+    query: LogsQuery,
 ) -> mpsc::Receiver<LogLine> {
     let (lines, inbox) = mpsc::channel(LINES);
-    if let Some(form) = query.access {
-        supervisor.spawn_until_stop("access log", access::read(access, (query, form), host, lines));
-        return inbox;
-    }
-    let follower = Follower { engine, core, host, query, lines, supervisor: supervisor.clone() };
-    supervisor.spawn_until_stop("logs", follower.run());
+    let follower = Follower {
+        engine: Arc::clone(&cluster.engine),
+        core: cluster.core.clone(),
+        archive: cluster.archive.clone(),
+        host: cluster.settings.name.clone(),
+        apps,
+        query,
+        lines,
+        supervisor: cluster.supervisor.clone(),
+    };
+    cluster.supervisor.spawn_until_stop("logs", follower.run());
     inbox
+}
+
+/// Returns the short ids of all containers whose output this host has.
+///
+/// # Errors
+///
+/// If the agent is stopping.
+pub(super) async fn containers<E>(cluster: &Cluster<E>) -> Result<BTreeSet<String>, ApiError> {
+    let existing = cluster.core.look(existing).await?;
+    let existing = existing.iter().map(|one| short_id(&one.id).to_owned());
+    let removed = cluster.archive.parts().await.into_iter().map(|part| part.container);
+    Ok(existing.chain(removed).collect())
+}
+
+fn existing(core: &Core) -> Vec<Container> {
+    let seen = core.machine().seen();
+    seen.containers.iter().chain(&seen.steps).cloned().collect()
 }
 
 struct Follower<E> {
     engine: Arc<E>,
     core: CoreHandle,
+    archive: Archive,
     host: String,
+    apps: BTreeSet<AppName>,
     query: LogsQuery,
     lines: mpsc::Sender<LogLine>,
     supervisor: Supervisor,
@@ -59,15 +116,11 @@ impl<E: Engine> Follower<E> {
         let seen = watch::Sender::new(Vec::new());
         let mut first = true;
         loop {
-            let query = self.query.clone();
-            let look = self.core.look(move |core| {
-                let seen = core.machine().seen();
-                let all = seen.containers.iter().chain(&seen.steps);
-                all.filter(|container| is_asked_for(&query, container))
-                    .cloned()
-                    .collect::<Vec<Container>>()
-            });
-            let Ok(containers) = look.await else { return };
+            let Ok(mut containers) = self.core.look(existing).await else { return };
+            containers.retain(|container| self.is_asked_for(&container.replica));
+            if first && !self.read_previous(&containers).await {
+                return;
+            }
             reading.retain(|id| containers.iter().any(|container| container.id == *id));
             seen.send_replace(containers.clone());
             for container in containers {
@@ -84,6 +137,28 @@ impl<E: Engine> Follower<E> {
                 () = tokio::time::sleep(LOOK) => {}
             }
         }
+    }
+
+    /// Sends the lines of removed containers if they are requested. Returns whether to continue with the `existing`.
+    async fn read_previous(&self, existing: &[Container]) -> bool {
+        if self.query.previous == Previous::No {
+            return true;
+        }
+        let mut parts = self.archive.parts().await;
+        // Output is saved shortly before its container is removed.
+        let exists = |id: &str| existing.iter().any(|one| short_id(&one.id) == id);
+        let is_also = self.query.previous == Previous::Also;
+        parts.retain(|part| {
+            self.is_asked_for(&part.replica) && !(is_also && exists(&part.container))
+        });
+        previous::read(parts, &self.query, &self.host, &self.lines).await.is_ok() && is_also
+    }
+
+    fn is_asked_for(&self, replica: &ReplicaId) -> bool {
+        let LogsQuery { services, index, .. } = &self.query;
+        (self.apps.is_empty() || self.apps.contains(&replica.app))
+            && (services.is_empty() || services.contains(&replica.service))
+            && index.is_none_or(|index| replica.index == index)
     }
 
     fn read(&self, container: Container, seen: watch::Receiver<Vec<Container>>, first: bool) {
@@ -103,13 +178,6 @@ impl<E: Engine> Follower<E> {
             move |id: &str| seen.borrow().iter().find(|container| container.id == id).cloned();
         self.supervisor.spawn_until_stop("log", reader.run(now));
     }
-}
-
-fn is_asked_for(query: &LogsQuery, container: &Container) -> bool {
-    let replica = &container.replica;
-    replica.app == query.app
-        && (query.services.is_empty() || query.services.contains(&replica.service))
-        && query.index.is_none_or(|index| replica.index == index)
 }
 
 /// Sends this host's lines to another host as JSON lines.

@@ -22,11 +22,14 @@
 //!   [`consoles`] connects terminals.
 //! - Autoscaling: [`scaling`] measures and [`numbers`] fetches metrics for rules, [`provider`] runs the program that
 //!   adds hosts.
+//! - Care: [`alerts`] tells people about problems and [`log_sinks`] forwards logs; they share [`destinations`],
+//!   [`outbound`] and [`failures`]. [`checks`] lets all hosts check themselves.
 //! - Reports: [`preview`], [`views`], [`history`] and [`requests`] for users, [`events`] for recent events, [`counts`]
 //!   and [`metrics`] for Prometheus, [`watchdog`] for the service manager.
 
 mod admission;
 mod adoption;
+mod alerts;
 mod answers;
 mod ask;
 mod audit;
@@ -36,17 +39,20 @@ mod backup;
 mod builds;
 mod certificates;
 mod changes;
+mod checks;
 mod clock;
 mod cluster;
 mod consoles;
 mod core_handle;
 mod counts;
 mod data;
+mod destinations;
 mod devices;
 mod driver;
 mod end;
 mod events;
 mod executor;
+mod failures;
 pub mod fuzzing;
 mod gauge;
 mod handle;
@@ -57,6 +63,7 @@ mod jobs;
 mod large_requests;
 mod ledger;
 mod life;
+mod log_sinks;
 mod logins;
 mod logs;
 mod measures;
@@ -65,6 +72,7 @@ mod networks;
 mod numbers;
 mod observer;
 mod operators;
+mod outbound;
 mod panics;
 mod paths;
 mod peers;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::api::{
-    ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Found, HostBackedUp,
+    ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, Found, HostBackedUp,
     HostStats, ImageView, LogsQuery, RemoveImages, RemoveVolumes, RemovedImage, RemovedVolume,
     SubmitRequest, Submitted, VolumeCopied, VolumeView,
 };
@@ -18,8 +18,8 @@ use crate::docker::BuildImage;
 use crate::logic::Delta;
 use crate::logic::volume_backup::together::Step;
 use crate::model::{
-    AppName, Challenge, DataCopies, Hook, HostId, PublishedPort, ReplicaId, ServiceName, Snapshot,
-    TerminalSize, WallSeconds,
+    AppName, Challenge, DataCopies, Hook, HostId, PublishedPort, Receiver, ReplicaId, ServiceName,
+    Snapshot, StoredName, TerminalSize, WallSeconds,
 };
 use crate::swarm::{By, Succession};
 
@@ -101,6 +101,14 @@ pub(super) enum Request {
         /// Whether it is over, so that nobody has to answer it any more.
         is_over: bool,
     },
+    /// Sends a test message for alerts.
+    TestChannel(Box<Receiver>),
+    /// Returns why the host cannot deliver alerts or logs.
+    Failures,
+    /// Lets the host check itself.
+    Check,
+    /// Lets the host repair what is safe to repair.
+    Fix,
 }
 
 /// Volumes of an app to restore on a host.
@@ -143,6 +151,10 @@ impl Request {
             Self::Restoring { .. } => "restoring",
             Self::Promote { .. } => "promote volume",
             Self::Challenge { .. } => "challenge",
+            Self::TestChannel(_) => "test channel",
+            Self::Failures => "failures",
+            Self::Check => "check",
+            Self::Fix => "fix",
         }
     }
 }
@@ -189,6 +201,12 @@ pub(super) enum Answer {
     Promoted,
     /// To [`Request::Challenge`], once the ingress applies it.
     Challenged,
+    /// To [`Request::TestChannel`].
+    Sent,
+    /// To [`Request::Failures`]: channels and sinks, each with the reason.
+    Failures(Vec<(StoredName, String)>),
+    /// To [`Request::Check`] and [`Request::Fix`].
+    Findings(Vec<Finding>),
     /// The request was rejected.
     Refused(ApiError),
 }

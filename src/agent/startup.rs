@@ -18,11 +18,13 @@ use super::counts::Counts;
 use super::driver::{self, Hands};
 use super::events::Events;
 use super::executor::Executor;
+use super::failures::Failures;
 use super::handle::Agent;
 use super::images::ImageFetcher;
 use super::images::cleanup::{self, ManagedImages};
 use super::inbox::Inbox;
 use super::ingress::Ingress;
+use super::logs::archive::Archive;
 use super::measures::Measures;
 use super::observer::Eyes;
 use super::probes::Prober;
@@ -31,8 +33,8 @@ use super::standby::pauses::Pauses;
 use super::volume_backups::together::Together;
 use super::volumes::Mover;
 use super::{
-    authority, certificates, observer, paths, provider, removal, renewal, renumber, resolver,
-    scaling, standby, volume_backups,
+    alerts, authority, certificates, log_sinks, observer, paths, provider, removal, renewal,
+    renumber, resolver, scaling, standby, volume_backups,
 };
 use crate::api::ApiError;
 use crate::docker::Engine;
@@ -110,7 +112,9 @@ pub(super) fn start<E: Engine>(
     let mover = Arc::new(Mover::new(Arc::clone(&agent.engine), transport.clone()));
     let pauses = Pauses::load(&agent.config.data_dir);
     let adoptions = Adoptions::load(Arc::clone(&agent.engine), &agent.config.data_dir);
+    let archive = Archive::start(&agent.config.data_dir, agent.config.keep_logs, supervisor);
     let executor = Executor {
+        archive: archive.clone(),
         engine: Arc::clone(&agent.engine),
         images: images.clone(),
         mover: Arc::clone(&mover),
@@ -189,6 +193,8 @@ pub(super) fn start<E: Engine>(
         pauses,
         adoptions,
         events,
+        archive,
+        failures: Failures::default(),
         measures,
         counts,
         store,
@@ -218,6 +224,9 @@ pub(super) fn start<E: Engine>(
     let certificates = certificates::rounds::run(agent.clone(), Arc::clone(&cluster));
     supervisor.spawn_until_stop("certificates", certificates);
     supervisor.spawn_until_stop("standby copies", standby::rounds::run(Arc::clone(&cluster)));
+    supervisor.spawn_until_stop("alerts", alerts::rounds::run(agent.clone(), Arc::clone(&cluster)));
+    let forwarding = log_sinks::forward::run(Arc::clone(&cluster), agent.config.data_dir.clone());
+    supervisor.spawn_until_stop("log sinks", forwarding);
     if cluster.identity.is_restored() {
         supervisor.spawn_until_stop("removals", removal::tell_removed(Arc::clone(&cluster)));
     }

@@ -1,6 +1,8 @@
 //! Stores configs and secrets for Compose files with `external: true`, and puts their contents into submitted revisions.
 //! Never shows the content of a secret.
 
+pub(super) mod managed;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
@@ -122,12 +124,7 @@ fn next(
 ) -> Result<Option<StoredChange>, ApiError> {
     let StoreRequest { name, content, labels, replace } = request;
     check_kind(name.kind)?;
-    if !name.is_valid() {
-        let words = format!("`{}` is not a valid name for a {}", name.name, name.kind);
-        return Err(ApiError::user(words).hint(
-            "use up to 64 letters, digits, `-`, `_` and `.`, with a letter or digit at both ends",
-        ));
-    }
+    check_name(&name)?;
     let bytes = BASE64.decode(content.as_bytes());
     let size = bytes.map_err(|_| ApiError::user("the content is not valid base64"))?.len();
     if size == 0 {
@@ -182,7 +179,19 @@ fn removals(state: &State, request: UnstoreRequest) -> Result<Vec<StoredChange>,
     Ok(names.into_iter().map(|name| StoredChange { name, file: None }).collect())
 }
 
-fn unknown(state: &State, name: &StoredName) -> ApiError {
+/// Rejects a name that cannot be stored.
+pub(super) fn check_name(name: &StoredName) -> Result<(), ApiError> {
+    if name.is_valid() {
+        return Ok(());
+    }
+    let words = format!("`{}` is not a valid name for a {}", name.name, name.kind);
+    Err(ApiError::user(words).hint(
+        "use up to 64 letters, digits, `-`, `_` and `.`, with a letter or digit at both ends",
+    ))
+}
+
+/// Returns the error for an object that does not exist.
+pub(super) fn unknown(state: &State, name: &StoredName) -> ApiError {
     let known = state.stored().filter(|(one, _)| one.kind == name.kind);
     let known = known.map(|(one, _)| one.name.as_str());
     let otherwise = format!("run `{} ls` to see all", name.kind.command());
@@ -213,9 +222,13 @@ fn views(state: &State) -> Vec<StoredView> {
 fn is_managed(kind: StoredKind) -> bool {
     match kind {
         StoredKind::Config | StoredKind::Secret | StoredKind::Login => false,
-        StoredKind::Image | StoredKind::Backup | StoredKind::Ingress | StoredKind::Certificate => {
-            true
-        }
+        StoredKind::Image
+        | StoredKind::Backup
+        | StoredKind::Ingress
+        | StoredKind::Certificate
+        | StoredKind::Channel
+        | StoredKind::Alert
+        | StoredKind::Sink => true,
     }
 }
 

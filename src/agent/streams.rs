@@ -15,7 +15,7 @@ use super::rpc::{Header, decode};
 use super::standby::serving;
 use super::{events, images, logs, views, volumes};
 use crate::api::{
-    ApiError, EventsQuery, EventsReader, Happening, LogLine, LogsQuery, LogsReader, Told,
+    ApiError, EventsQuery, EventsReader, Happening, LogLine, LogsQuery, LogsReader, Previous, Told,
 };
 use crate::docker::{BoxStream, Engine, stream_of};
 use crate::model::HostId;
@@ -62,7 +62,7 @@ impl<E: Engine> Agent<E> {
     ///
     /// # Errors
     ///
-    /// If the app does not exist.
+    /// If the app does not exist, or the pattern is invalid.
     pub(super) async fn merged_logs(
         &self,
         cluster: &Cluster<E>,
@@ -70,16 +70,12 @@ impl<E: Engine> Agent<E> {
     ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ApiError> {
         let app = query.app.clone();
         let look = cluster.core.look(move |core| views::revision(core.state(), &app).map(drop));
-        look.await??;
+        // The output of removed containers outlives their app.
+        if query.previous != Previous::Only {
+            look.await??;
+        }
         let (lines, inbox) = mpsc::channel(logs::LINES);
-        let mut local = logs::local(
-            Arc::clone(&self.engine),
-            cluster.core.clone(),
-            cluster.settings.name.clone(),
-            query.clone(),
-            cluster.ingress.logs(),
-            &self.supervisor,
-        );
+        let mut local = logs::local(cluster, query.clone())?;
         let here = lines.clone();
         self.supervisor.spawn_until_stop("logs-here", async move {
             while let Some(line) = local.recv().await {
@@ -159,9 +155,8 @@ impl<E: Engine> Agent<E> {
                 drop(supervisor.spawn("pause", serve));
             }
             Ok(Header::Logs(query)) => {
-                let (name, core) = (cluster.settings.name.clone(), cluster.core.clone());
-                let access = cluster.ingress.logs();
-                let lines = logs::local(engine, core, name, query, access, supervisor);
+                // The requesting host has checked the query.
+                let Ok(lines) = logs::local(cluster, query) else { return };
                 supervisor.spawn_until_stop("logs-out", async move {
                     // Dropping both is fine: the reader has disconnected.
                     tokio::select! {

@@ -45,11 +45,7 @@ const COPY: Duration = Duration::from_secs(24 * 3600);
 #[async_trait]
 impl<E: Engine> VolumeBackups for Agent<E> {
     async fn volume_backups(&self) -> Result<ClusterBackups, ApiError> {
-        let look = |core: &Core| ClusterBackups {
-            settings: read(core.state()).map(|settings| settings::view(&settings)),
-            hosts: views(core),
-        };
-        self.cluster()?.core.look(look).await
+        self.cluster()?.core.look(overview).await
     }
 
     async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
@@ -216,4 +212,10 @@ pub(super) fn views(core: &Core) -> Vec<HostBackupsView> {
     let all: BTreeMap<String, HostBackupsView> =
         core.state().backups().map(|(host, report)| (view.host_name(host), one(report))).collect();
     all.into_iter().map(|(host, view)| HostBackupsView { host, ..view }).collect()
+}
+
+/// Returns the settings, and the last backups of all hosts.
+pub(super) fn overview(core: &Core) -> ClusterBackups {
+    let settings = read(core.state()).map(|settings| settings::view(&settings));
+    ClusterBackups { settings, hosts: views(core) }
 }

@@ -27,6 +27,7 @@ use crate::telemetry::chain;
 mod backups;
 mod builds;
 mod calls;
+mod care;
 mod compose;
 mod consoles;
 mod images;

@@ -3,6 +3,7 @@
 
 mod backups;
 mod builds;
+mod care;
 mod compose;
 mod consoles;
 mod copies;

@@ -19,8 +19,11 @@ pub mod server;
 pub mod tunnel;
 pub mod wire;
 
+mod alerts;
+mod checks;
 mod copies;
 mod follow;
+mod log_sinks;
 mod networks;
 mod operate;
 mod paths;
@@ -31,9 +34,12 @@ mod types;
 mod unknown;
 
 pub use access::{Access, Asker};
+pub use alerts::*;
+pub use checks::*;
 pub use console::{AttachRequest, ExecRequest, Frame, Frames};
 pub use copies::*;
 pub use follow::*;
+pub use log_sinks::*;
 pub use networks::*;
 pub use operate::*;
 pub use paths::*;
@@ -263,6 +269,9 @@ pub trait Backend:
     + WebAddresses
     + Backups
     + ComposeProjects
+    + Alerts
+    + LogSinks
+    + Checks
 {
     /// Returns the agent's identity, and its cluster if it belongs to one.
     async fn status(&self) -> Result<Status, ApiError>;

@@ -2,6 +2,7 @@
 
 mod backups;
 mod builds;
+mod care;
 mod compose;
 mod consoles;
 mod images;
@@ -145,6 +146,15 @@ pub(super) fn routes() -> Vec<Route> {
         change("/v1/ingress/set", post(web_addresses::set)),
         change("/v1/ingress/certificates/add", post(web_addresses::add)),
         change("/v1/ingress/certificates/remove", post(web_addresses::remove)),
+        look("/v1/alerts", get(async |State(s): Shared_| json(s.backend.alerts().await))),
+        change("/v1/alerts/channels/add", post(care::add_channel)),
+        change("/v1/alerts/channels/remove", post(care::remove_channel)),
+        change("/v1/alerts/channels/test", post(care::test_channel)),
+        look("/v1/logs/sinks", get(async |State(s): Shared_| json(s.backend.log_sinks().await))),
+        change("/v1/logs/sinks/add", post(care::add_sink)),
+        change("/v1/logs/sinks/remove", post(care::remove_sink)),
+        look("/v1/doctor", get(async |State(s): Shared_| json(s.backend.check_hosts().await))),
+        change("/v1/doctor/fix", post(care::fix)),
         // Containers and their data belong to this host.
         route(Access::Here, "/v1/compose", get(compose::all)),
         route(Access::Here, "/v1/compose/adopt", post(compose::adopt)),

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use super::errors::{CliError, Outcome};
 use super::{Context, args, service};
+use crate::compose::project::parse_bytes;
 use crate::config::{
-    AgentConfig, DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_METRICS, DEFAULT_PORT, StateKeyChoice,
+    AgentConfig, DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_METRICS, DEFAULT_PORT, KeepLogs,
+    StateKeyChoice,
 };
 use crate::telemetry::{self, LogFormat};
 
@@ -75,6 +77,14 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "TIME", env = "MUSTER_KEEP_IMAGES", default_value = "168h",
           value_parser = keep_images)]
     pub(super) keep_images: KeepImages,
+    /// How long to keep the output of removed containers
+    #[arg(long, value_name = "TIME", env = "MUSTER_KEEP_LOGS", default_value = "7d",
+          value_parser = args::duration)]
+    pub(super) keep_logs: Duration,
+    /// How much of that output to keep for each service; `0` keeps none
+    #[arg(long, value_name = "SIZE", env = "MUSTER_KEEP_LOGS_SIZE", default_value = "20MB",
+          value_parser = size)]
+    pub(super) keep_logs_size: u64,
     /// Format of its log
     #[arg(long, value_enum, value_name = "FORMAT", default_value_t)]
     pub(super) log_format: Format,
@@ -92,6 +102,11 @@ fn keep_images(text: &str) -> Result<KeepImages, String> {
         "forever" => Ok(KeepImages(None)),
         time => args::duration(time).map(|time| KeepImages(Some(time))),
     }
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    parse_bytes(text)
+        .ok_or_else(|| format!("invalid size `{text}`: use a number with a unit, such as `20MB`"))
 }
 
 /// Parses `7401` or `192.0.2.1:7401`.
@@ -132,6 +147,7 @@ async fn serve(args: RunArgs, context: &Context) -> Result<Outcome, CliError> {
         listen: args.listen,
         metrics: args.metrics,
         keep_images: args.keep_images.0,
+        keep_logs: KeepLogs { age: args.keep_logs, size: args.keep_logs_size },
     };
     crate::agent::run(config).await.map_err(|error| {
         let refusal = CliError::cluster(telemetry::chain(&error));

@@ -107,7 +107,9 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         return Ok(Duration::from_secs(seconds));
     }
     let words = || format!("invalid duration `{text}`: use a number with a unit, such as `30s`");
-    let signed: jiff::SignedDuration = text.parse().map_err(|_| words())?;
+    let span: jiff::Span = text.parse().map_err(|_| words())?;
+    let signed =
+        span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| words())?;
     Duration::try_from(signed).map_err(|_| words())
 }
 
@@ -190,7 +192,8 @@ mod tests {
         assert_eq!(duration("15m"), Ok(Duration::from_secs(900)));
         assert_eq!(duration("1h30m"), Ok(Duration::from_secs(5400)));
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
-        for wrong in ["", "m", "-5m", "soon"] {
+        assert_eq!(duration("2d"), Ok(Duration::from_secs(172_800)));
+        for wrong in ["", "m", "-5m", "soon", "1y"] {
             assert!(duration(wrong).is_err(), "{wrong}");
         }
     }

@@ -6,20 +6,18 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::errors::{CliError, Kind, Outcome};
-use super::printer::{self, Paint};
-use super::show::Column;
-use super::{Context, paths, show};
-use crate::api::NetworkReport;
+use super::{Context, findings, paths, printer, show};
 use crate::api::client::ClientError;
+use crate::api::{NetworkReport, Status};
 use crate::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
 use crate::doctor::{self, Finding, Standing, Subject, Verdict};
 use crate::model::Overlay;
 
-/// Find problems of this machine and the cluster
+/// Find problems of all hosts
 ///
-/// Checks Docker, ports, the firewall, addresses, kernel settings and disks. With an agent, it also
-/// checks the other hosts (connection, clocks, packet size) and DNS. With a context, it only checks
-/// the hosts. Changes nothing. Exit code 1 means that there is a problem.
+/// Checks Docker, ports, the firewall, addresses, kernel settings and limits, disks and DNS on every
+/// host, as well as versions, connections, clocks, certificates and backups. Without an agent, it
+/// only checks this machine. Exit code 1 means that there is a problem.
 #[derive(Debug, clap::Args)]
 pub(super) struct DoctorArgs {
     /// Folder for the agent's state
@@ -39,6 +37,11 @@ pub(super) struct DoctorArgs {
     /// the largest packet. This takes some seconds.
     #[arg(long)]
     network: bool,
+    /// Raise kernel limits that are nearly exhausted and enable forwarding, on all hosts
+    ///
+    /// The settings are stored in /etc/sysctl.d/90-muster.conf. Nothing else is changed.
+    #[arg(long, conflicts_with = "network")]
+    fix: bool,
 }
 
 /// Output of `--network --json`.
@@ -74,31 +77,98 @@ pub(super) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
         },
     };
     // With a context, this machine is not a host of the cluster.
-    let mut findings = match context.elsewhere() {
-        Some(_) => Vec::new(),
-        None => doctor::examine(&subject).await,
-    };
-    match &status {
-        Some(status) if status.cluster.is_some() => {
-            let (peers, resolver, nodes) =
-                tokio::join!(client.peers(), client.resolver(), client.nodes());
-            let nodes = nodes?;
-            findings.extend(doctor::judge_stores(&nodes));
-            findings.extend(doctor::judge_ingress(&nodes));
-            findings.extend(doctor::judge(&peers?));
-            findings.extend(doctor::judge_resolver(None, &resolver?));
-        }
-        Some(_) => context
+    let here = context.elsewhere().is_none().then_some(&subject);
+    let member = status.as_ref().filter(|status| status.cluster.is_some());
+    match (&status, member) {
+        (_, Some(_)) => {}
+        (Some(_), None) => context
             .printer
             .say("the agent belongs to no cluster, so there are no other hosts to check"),
-        None => context.printer.say("no agent is running, so other hosts are not checked"),
+        (None, None) => context.printer.say("no agent is running, so other hosts are not checked"),
+    }
+    let mut findings = check(here, member, context).await?;
+    if args.fix {
+        if findings.iter().any(|one| one.fixable) {
+            let failures = fix(here, member, context).await?;
+            findings = check(here, member, context).await?;
+            findings.extend(failures);
+        } else {
+            context.printer.say("found nothing that is safe to fix automatically");
+        }
     }
     if context.json {
         context.printer.json(&findings)?;
     } else {
-        show_all(&findings, context)?;
+        findings::print(&findings, context)?;
     }
     sum_up(&findings, context)
+}
+
+/// Checks this machine if it is given, and the cluster if its agent is a `member` of one.
+async fn check(
+    here: Option<&Subject>,
+    member: Option<&Status>,
+    context: &Context,
+) -> Result<Vec<Finding>, CliError> {
+    let mut own = match here {
+        Some(subject) => doctor::examine(subject).await,
+        None => Vec::new(),
+    };
+    let Some(Status { name, .. }) = member else { return Ok(own) };
+    let client = context.client();
+    let (hosts, peers, resolver, nodes, sites, backups) = tokio::join!(
+        client.check_hosts(),
+        client.peers(),
+        client.resolver(),
+        client.nodes(),
+        client.web_addresses(),
+        client.volume_backups(),
+    );
+    own.extend(doctor::judge_resolver(None, &resolver?));
+    let mut hosts = if_supported(hosts)?.unwrap_or_else(|| {
+        let found = "other hosts are not checked, because the agent has an older version";
+        vec![Finding::warning("agent", found, "run `muster upgrade`")]
+    });
+    // The checks of this process follow its options, so they replace those of the agent.
+    hosts.retain(|one| {
+        one.host.as_ref() != Some(name) || own.iter().all(|mine| mine.check != one.check)
+    });
+    let nodes = nodes?;
+    let mut findings: Vec<Finding> = own.into_iter().map(|one| one.on(name)).chain(hosts).collect();
+    findings.push(doctor::judge_versions(&nodes));
+    findings.extend(doctor::judge_stores(&nodes));
+    findings.extend(doctor::judge_ingress(&nodes));
+    findings.extend(doctor::judge(&peers?));
+    findings.extend(if_supported(sites)?.iter().flat_map(doctor::judge_certificates));
+    findings.extend(if_supported(backups)?.iter().flat_map(doctor::judge_backups));
+    Ok(findings)
+}
+
+/// Returns `None` if the agent is too old for a request.
+fn if_supported<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match answer {
+        Err(error) if error.is_not_found() => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Repairs what is safe to repair, and reports each change. Returns those that failed.
+async fn fix(
+    here: Option<&Subject>,
+    member: Option<&Status>,
+    context: &Context,
+) -> Result<Vec<Finding>, CliError> {
+    let results = match (member, here) {
+        (Some(_), _) => context.client().fix_hosts().await?,
+        (None, Some(subject)) => doctor::fix(subject.agent).await,
+        (None, None) => Vec::new(),
+    };
+    for Finding { host, found, .. } in results.iter().filter(|one| one.verdict == Verdict::Ok) {
+        let host = host.as_ref().map(|host| format!(" on `{host}`")).unwrap_or_default();
+        context.printer.say(&format!("{found}{host}"));
+    }
+    // The next check reports the hosts that do not respond.
+    Ok(results.into_iter().filter(|one| one.verdict == Verdict::Problem).collect())
 }
 
 async fn network(context: &Context) -> Result<Outcome, CliError> {
@@ -111,7 +181,7 @@ async fn network(context: &Context) -> Result<Outcome, CliError> {
             let ways = paths::ways(&report, printer::stdout_width());
             context.printer.data(&format!("{ways}\n"))?;
         }
-        show_all(&findings, context)?;
+        findings::print(&findings, context)?;
     }
     sum_up(&findings, context)
 }
@@ -131,42 +201,4 @@ fn sum_up(findings: &[Finding], context: &Context) -> Result<Outcome, CliError> 
     }
     context.printer.say(&summary);
     Ok(Outcome::Done)
-}
-
-fn show_all(findings: &[Finding], context: &Context) -> Result<(), CliError> {
-    let columns = [Column::new("VERDICT"), Column::new("CHECK"), Column::wrapping("FOUND")];
-    let mut rows = Vec::new();
-    for finding in findings {
-        if context.quiet() && finding.verdict == Verdict::Ok {
-            continue;
-        }
-        let (word, _) = verdict(finding.verdict);
-        rows.push(vec![word.to_owned(), finding.check.to_owned(), finding.found.clone()]);
-        if let Some(remedy) = &finding.remedy {
-            rows.push(vec![String::new(), String::new(), format!("hint: {remedy}")]);
-        }
-    }
-    let text = show::table(&columns, &rows, printer::stdout_width());
-    let lines: Vec<String> = text.lines().map(painted).collect();
-    context.printer.data(&lines.join("\n"))
-}
-
-/// Colours the verdict at the start of a line.
-fn painted(line: &str) -> String {
-    let all = [Verdict::Ok, Verdict::Warning, Verdict::Problem].map(verdict);
-    let found = all
-        .into_iter()
-        .find(|(word, _)| line.strip_prefix(word).is_some_and(|rest| rest.starts_with(' ')));
-    match found {
-        Some((word, paint)) => format!("{}{}", paint.on(word), &line[word.len()..]),
-        None => line.to_owned(),
-    }
-}
-
-fn verdict(verdict: Verdict) -> (&'static str, Paint) {
-    match verdict {
-        Verdict::Ok => ("ok", Paint::Green),
-        Verdict::Warning => ("warning", Paint::Yellow),
-        Verdict::Problem => ("problem", Paint::Red),
-    }
 }

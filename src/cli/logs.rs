@@ -5,19 +5,24 @@ use std::collections::BTreeMap;
 use futures_util::StreamExt;
 
 use super::args::{ProjectArgs, ProjectArgsLong};
-use super::errors::{CliError, Outcome};
+use super::errors::{CliError, Kind, Outcome};
 use super::printer::Paint;
 use super::reopen::{next, read_on, say_host};
 use super::show::log_name;
 use super::{Context, args, printer, project, ps};
 use crate::api::client::Client;
-use crate::api::{AccessForm, ApiError, AppDetail, LogLine, LogsQuery, LogsReader, Told};
+use crate::api::{
+    AccessForm, ApiError, AppDetail, Grep, LogLine, LogsQuery, LogsReader, Previous, Told,
+};
 use crate::docker::{BoxStream, leading_time};
 use crate::model::{ReplicaId, ServiceName};
 
 const PAINTS: [Paint; 5] = [Paint::Cyan, Paint::Yellow, Paint::Green, Paint::Magenta, Paint::Blue];
 
 /// Print the output of an app's containers on all hosts
+///
+/// `--since`, `--until` and `--grep` also search the output of containers that were removed, for
+/// example by an update.
 #[derive(Debug, clap::Args)]
 pub(super) struct LogsArgs {
     #[command(flatten)]
@@ -37,6 +42,12 @@ pub(super) struct LogsArgs {
     /// Only output before a time, in the same form
     #[arg(long, value_name = "TIME", value_parser = args::moment, conflicts_with = "follow")]
     until: Option<u64>,
+    /// Only lines that match this regular expression; begin it with `(?i)` to ignore case
+    #[arg(long, value_name = "PATTERN")]
+    grep: Option<String>,
+    /// Print the output of containers that were removed, instead of the current ones
+    #[arg(long, conflicts_with_all = ["follow", "access"])]
+    previous: bool,
     /// Number of the replica [default: all]
     #[arg(long, value_name = "NUMBER")]
     index: Option<u32>,
@@ -73,8 +84,7 @@ pub(super) async fn run(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let app = project::app_name(&global.then(args.project))?;
-    let detail = context.client().app(&app).await?;
-    ps::check_services(&detail, &args.services)?;
+    let is_search = args.since.is_some() || args.until.is_some() || args.grep.is_some();
     let query = LogsQuery {
         services: args.services.iter().map(ServiceName::new).collect(),
         follow: args.follow,
@@ -85,6 +95,12 @@ pub(super) async fn run(
         timestamps: args.timestamps,
         since: args.since,
         index: args.index,
+        grep: args.grep,
+        previous: match (args.previous, is_search) {
+            (true, _) => Previous::Only,
+            (false, true) => Previous::Also,
+            (false, false) => Previous::No,
+        },
         access: args.access.then_some(match context.json {
             true => AccessForm::Json,
             false => AccessForm::Common,
@@ -95,6 +111,19 @@ pub(super) async fn run(
         prefixes: !args.no_log_prefix,
         coloured: !args.no_color && printer::stdout_has_colours(),
     };
+    Grep::of(&query).map_err(|message| CliError::new(Kind::Usage, message))?;
+    if args.previous {
+        // The app or the services may no longer exist.
+        let app = query.app.clone();
+        let mut output = Output::new(query, args.until, Prefixes::new(style), context);
+        output.read().await?;
+        if !output.has_printed {
+            context.printer.say(&format!("no such output of removed containers of app `{app}`"));
+        }
+        return Ok(Outcome::Done);
+    }
+    let detail = context.client().app(&query.app).await?;
+    ps::check_services(&detail, &args.services)?;
     print(query, args.until, &detail, style, context).await
 }
 
@@ -137,6 +166,9 @@ pub(super) struct Output<'c> {
     timestamps: bool,
     until: Option<u64>,
     access: Option<AccessForm>,
+    /// Applied here too, because older agents send all lines.
+    grep: Option<Grep>,
+    has_printed: bool,
     prefixes: Prefixes,
     reader: LogsReader,
     lines: Option<BoxStream<Result<Told<LogLine>, ApiError>>>,
@@ -153,9 +185,23 @@ impl<'c> Output<'c> {
         let LogsQuery { follow, timestamps, access, .. } = query;
         // The response has no field for the time, only the text of the line.
         let query = LogsQuery { timestamps: timestamps || until.is_some(), ..query };
+        // The agent rejects an invalid pattern.
+        let grep = Grep::of(&query).ok().flatten();
         let reader = LogsReader::new(query, args::now().0);
         let client = context.client();
-        Self { context, client, follow, timestamps, until, access, prefixes, reader, lines: None }
+        Self {
+            context,
+            client,
+            follow,
+            timestamps,
+            until,
+            access,
+            grep,
+            has_printed: false,
+            prefixes,
+            reader,
+            lines: None,
+        }
     }
 
     /// Prints lines until the output ends, which never happens with `follow`. Cancel-safe.
@@ -221,8 +267,10 @@ impl<'c> Output<'c> {
 
     fn print(&mut self, line: LogLine) -> Result<(), CliError> {
         let line = self.reader.take(line);
+        let line = line.filter(|line| self.grep.as_ref().is_none_or(|grep| grep.matches(line)));
         let line = line.and_then(|line| before(self.until, self.timestamps, line));
         let Some(line) = line else { return Ok(()) };
+        self.has_printed = true;
         if self.access == Some(AccessForm::Json) {
             return self.context.printer.raw(&format!("{}\n", line.line));
         }

@@ -1,6 +1,6 @@
 //! The command line. Each command has a file of its own, and makes no decisions.
 //!
-//! [`Cli`] defines the arguments, and [`run()`] runs the command. [`errors`] contains the exit
+//! [`Cli`] defines the arguments, and [`run()`] runs one from the list in `command`. [`errors`] contains the exit
 //! codes and [`printer`] the output. Several commands share the other modules:
 //!
 //! - `project` loads the Compose file, `wanted` selects services, and `apply` submits a revision. `folders` copies data
@@ -11,6 +11,7 @@
 //! - `lifecycle` stops, starts and restarts services, and `format` prints lists as templates.
 //! - `foreign` handles options of Docker Compose without an equivalent, `drop_in` those with a different meaning, and
 //!   `switches` the values of switches.
+//! - `destinations` belongs to `notify` and `log-sink`, and `findings` to `doctor`.
 //! - `line` shows the progress of concurrent tasks.
 //! - `follow`, `started`, `bars` and `progress` wait for an app, `drain` for a host, and `attach` for a run.
 //! - `foreground` keeps `up` running with the output of the containers, and `exits` decides when it ends.
@@ -27,12 +28,15 @@ mod attach;
 mod bars;
 mod build;
 mod builds;
+mod command;
 mod contexts;
 mod converse;
+mod destinations;
 mod drain;
 mod drop_in;
 mod elsewhere;
 mod exits;
+mod findings;
 mod folder;
 mod folders;
 mod follow;
@@ -92,12 +96,14 @@ mod job;
 mod join;
 mod leave;
 mod lifecycle;
+mod log_sink;
 mod logs;
 mod ls;
 mod network;
 mod node;
 mod node_rm;
 mod nodes;
+mod notify;
 mod operator;
 mod output;
 mod plan;
@@ -125,10 +131,11 @@ mod volumes;
 mod wait;
 mod watch;
 
-use clap::{Parser, Subcommand};
+use clap::Parser;
 use tokio::runtime::Runtime;
 
 use args::{GlobalArgs, ProjectArgs};
+use command::{Command, dispatch};
 use drop_in::Dialect;
 use elsewhere::Said;
 use errors::{CliError, Outcome};
@@ -154,93 +161,6 @@ pub struct Cli {
     /// Which command-line conventions to follow.
     #[arg(skip)]
     dialect: Dialect,
-}
-
-/// All commands, in the order of the help.
-#[derive(Debug, Subcommand)]
-enum Command {
-    Init(init::InitArgs),
-    Join(join::JoinArgs),
-    Leave(leave::LeaveArgs),
-    Token(token::TokenArgs),
-    Nodes(nodes::NodesArgs),
-    Node(node::NodeArgs),
-    Host(host::HostArgs),
-    Upgrade(host::UpgradeArgs),
-    Network(network::NetworkArgs),
-    Operator(operator::OperatorArgs),
-    Ca(ca::CaArgs),
-    Cluster(cluster::ClusterArgs),
-    Context(context::ContextArgs),
-    Up(up::UpArgs),
-    Create(up::CreateArgs),
-    Plan(plan::PlanArgs),
-    Apply(stacks::ApplyArgs),
-    Down(down::DownArgs),
-    Adopt(adopt::AdoptArgs),
-    Start(lifecycle::StartArgs),
-    Stop(lifecycle::StopArgs),
-    Restart(lifecycle::RestartArgs),
-    Kill(lifecycle::KillArgs),
-    Pause(lifecycle::PauseArgs),
-    Unpause(lifecycle::UnpauseArgs),
-    Rm(lifecycle::RmArgs),
-    Wait(wait::WaitArgs),
-    Ps(ps::PsArgs),
-    Ls(ls::LsArgs),
-    Port(port::PortArgs),
-    Volumes(volumes::VolumesArgs),
-    Volume(volume::VolumeArgs),
-    Backup(backup::BackupArgs),
-    Restore(restore::RestoreArgs),
-    Ingress(ingress::IngressArgs),
-    Logs(logs::LogsArgs),
-    Attach(output::AttachArgs),
-    Events(events::EventsArgs),
-    Stats(stats::StatsArgs),
-    Top(top::TopArgs),
-    Scale(scale::ScaleArgs),
-    Autoscale(autoscale::AutoscaleArgs),
-    Run(run::RunArgs),
-    Exec(exec::ExecArgs),
-    Cp(cp::CpArgs),
-    Forward(forward::ForwardArgs),
-    Watch(watch::WatchArgs),
-    Job(job::JobArgs),
-    History(history::HistoryArgs),
-    Diff(diff::DiffArgs),
-    Rollback(rollback::RollbackArgs),
-    Rollout(rollout::RolloutArgs),
-    Secret(secret::SecretArgs),
-    Registry(registry::RegistryArgs),
-    Build(builds::BuildArgs),
-    Image(image::ImageArgs),
-    Images(image::ImagesArgs),
-    Pull(pull::PullArgs),
-    Push(pull::PushArgs),
-    Configs(configs::ConfigsArgs),
-    Check(check::CheckArgs),
-    Config(config::ConfigArgs),
-    Export(export::ExportArgs),
-    Doctor(doctor::DoctorArgs),
-    Audit(audit::AuditArgs),
-    Agent(agent::AgentArgs),
-    Version(version::VersionArgs),
-    Completion(completion::CompletionArgs),
-    #[command(hide = true)]
-    Bridge(foreign::Anything),
-    #[command(hide = true)]
-    Commit(foreign::Anything),
-    #[command(hide = true)]
-    Publish(foreign::Anything),
-    #[command(hide = true)]
-    ComposeExport(cp::ExportArgs),
-    #[command(hide = true)]
-    ComposeTop(processes::ProcessesArgs),
-    #[command(hide = true)]
-    DockerCliPluginMetadata,
-    #[command(hide = true)]
-    IngressProxy,
 }
 
 impl Cli {
@@ -318,91 +238,6 @@ pub async fn run(cli: Cli, printer: Printer) -> (Printer, Result<Outcome, CliErr
         elsewhere.close().await;
     }
     (context.printer, result)
-}
-
-async fn dispatch(
-    command: Command,
-    project: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
-    match command {
-        Command::Init(args) => init::run(args, context).await,
-        Command::Join(args) => join::run(args, context).await,
-        Command::Leave(args) => leave::run(args, context).await,
-        Command::Token(args) => token::run(args, context).await,
-        Command::Nodes(args) => nodes::run(args, context).await,
-        Command::Node(args) => node::run(args, context).await,
-        Command::Host(args) => host::run(args, context).await,
-        Command::Upgrade(args) => host::upgrade(args, context).await,
-        Command::Ca(args) => ca::run(args, context).await,
-        Command::Cluster(args) => cluster::run(args, context).await,
-        Command::Network(args) => network::run(args, context).await,
-        Command::Operator(args) => operator::run(args, context).await,
-        Command::Context(args) => context::run(args, context).await,
-        Command::Up(args) => up::run(args, project, context).await,
-        Command::Create(args) => up::create(args, project, context).await,
-        Command::Plan(args) => plan::run(args, project, context).await,
-        Command::Apply(args) => stacks::run(args, context).await,
-        Command::Down(args) => down::run(args, project, context).await,
-        Command::Adopt(args) => adopt::run(args, project, context).await,
-        Command::Start(args) => lifecycle::start(args, project, context).await,
-        Command::Stop(args) => lifecycle::stop(args, project, context).await,
-        Command::Restart(args) => lifecycle::restart(args, project, context).await,
-        Command::Kill(args) => lifecycle::kill(args, project, context).await,
-        Command::Pause(args) => lifecycle::pause(args, project, context).await,
-        Command::Unpause(args) => lifecycle::unpause(args, project, context).await,
-        Command::Rm(args) => lifecycle::rm(args, project, context).await,
-        Command::Wait(args) => wait::run(args, project, context).await,
-        Command::Port(args) => port::run(args, project, context).await,
-        Command::Volumes(args) => volumes::run(args, project, context).await,
-        Command::Volume(args) => volume::run(args, context).await,
-        Command::Backup(args) => backup::run(args, context).await,
-        Command::Restore(args) => restore::run(args, project, context).await,
-        Command::Ingress(args) => ingress::run(args, context).await,
-        Command::Attach(args) => output::run(args, project, context).await,
-        Command::Ps(args) => ps::run(args, project, context).await,
-        Command::Ls(args) => ls::run(args, context).await,
-        Command::Logs(args) => logs::run(args, project, context).await,
-        Command::Events(args) => events::run(args, context).await,
-        Command::Stats(args) => stats::run(args, project, context).await,
-        Command::Top(args) => top::run(args, project, context).await,
-        Command::Scale(args) => scale::run(args, project, context).await,
-        Command::Autoscale(args) => autoscale::run(args, project, context).await,
-        Command::Run(args) => run::run(args, project, context).await,
-        Command::Exec(args) => exec::run(args, project, context).await,
-        Command::Cp(args) => cp::run(args, project, context).await,
-        Command::Forward(args) => forward::run(args, project, context).await,
-        Command::Watch(args) => watch::run(args, project, context).await,
-        Command::Job(args) => job::run(args, project, context).await,
-        Command::History(args) => history::run(args, project, context).await,
-        Command::Diff(args) => diff::run(args, project, context).await,
-        Command::Rollback(args) => rollback::run(args, project, context).await,
-        Command::Rollout(args) => rollout::run(args, project, context).await,
-        Command::Secret(args) => secret::run(args, context).await,
-        Command::Registry(args) => registry::run(args, context).await,
-        Command::Build(args) => builds::run(args, project, context).await,
-        Command::Image(args) => image::run(args, context).await,
-        Command::Images(args) => image::run_images(args, project, context).await,
-        Command::Pull(args) => pull::run(args, project, context).await,
-        Command::Push(args) => pull::run_push(args, project, context).await,
-        Command::Configs(args) => configs::run(args, context).await,
-        Command::Check(args) => check::run(args, project, context),
-        Command::Config(args) => config::run(args, project, context),
-        Command::Export(args) => export::run(args, project, context),
-        Command::Doctor(args) => doctor::run(args, context).await,
-        Command::Audit(args) => audit::run(args, context).await,
-        Command::Agent(args) => agent::run(args, context).await,
-        Command::Version(args) => version::run(args, context),
-        Command::Completion(args) => completion::run(args, context),
-        Command::Bridge(_) => Err(foreign::refuse("bridge")),
-        Command::Commit(_) => Err(foreign::refuse("commit")),
-        Command::Publish(_) => Err(foreign::refuse("publish")),
-        Command::ComposeExport(args) => cp::export(args, project, context).await,
-        Command::ComposeTop(args) => processes::run(args, project, context).await,
-        Command::DockerCliPluginMetadata => drop_in::describe(context),
-        // `main` runs it without a runtime.
-        Command::IngressProxy => Ok(Outcome::Done),
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! `muster registry`, and logins that `up` shares with the cluster.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read};
 
 use data_encoding::BASE64;
 
@@ -15,9 +14,6 @@ use crate::model::{
     DOCKER_HUB, RegistryLogin, Revision, StoredKind, StoredName, registry_of_address,
     registry_of_image,
 };
-
-/// Maximum length of a password in bytes. Tokens of cloud providers have several KB.
-const PASSWORD_MAX: u64 = 32 * 1024;
 
 /// Manage logins for image registries
 ///
@@ -96,7 +92,7 @@ async fn login(args: LoginArgs, context: &Context) -> Result<Outcome, CliError> 
         None => return Err(CliError::new(Kind::Usage, "name the user with `--username`")),
     };
     let password = if args.password_stdin {
-        password()?
+        terminal::secret_from_input("password")?
     } else if terminal::can_ask() {
         terminal::ask(&context.printer, "password or access token: ", true).await?
     } else {
@@ -108,16 +104,6 @@ async fn login(args: LoginArgs, context: &Context) -> Result<Outcome, CliError> 
     let request = request(&login, &known)?;
     let changed = client.store(&request).await?;
     stored::finish(changed, &format!("the {} is stored", request.name), context)
-}
-
-fn password() -> Result<String, CliError> {
-    let mut text = String::new();
-    let read = io::stdin().lock().take(PASSWORD_MAX).read_to_string(&mut text);
-    read.map_err(|error| CliError::user(format!("cannot read standard input: {error}")))?;
-    match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(CliError::user("there is no password on standard input")),
-        password => Ok(password.to_owned()),
-    }
 }
 
 fn request(login: &RegistryLogin, known: &[StoredView]) -> Result<StoreRequest, CliError> {

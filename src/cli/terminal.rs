@@ -117,3 +117,20 @@ pub(super) fn size() -> Option<TerminalSize> {
     let size = TerminalSize { columns: size.ws_col, rows: size.ws_row };
     (size.columns > 0 && size.rows > 0).then_some(size)
 }
+
+/// Reads a password or the like from standard input, which is not a terminal. `what` names it in errors.
+///
+/// # Errors
+///
+/// If there is none.
+pub(super) fn secret_from_input(what: &str) -> Result<String, CliError> {
+    /// Maximum length in bytes. Tokens of cloud providers have several KB.
+    const SECRET_MAX: u64 = 32 * 1024;
+    let mut text = String::new();
+    let read = io::stdin().lock().take(SECRET_MAX).read_to_string(&mut text);
+    read.map_err(|error| CliError::user(format!("cannot read standard input: {error}")))?;
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err(CliError::user(format!("there is no {what} on standard input"))),
+        secret => Ok(secret.to_owned()),
+    }
+}

@@ -92,7 +92,11 @@ fn protection(program: &Path, agent: &RunArgs, socket: &Path) -> String {
     let is_below = |path: &Path, folders: &[&str]| folders.iter().any(|one| path.starts_with(one));
     let writes = |folders: &[&str]| written.iter().any(|path| is_below(path, folders));
     let lines = [
-        ("ProtectSystem=full\n", !writes(&["/usr", "/boot", "/efi", "/etc"])),
+        // `muster doctor --fix` stores kernel settings.
+        (
+            "ProtectSystem=full\nReadWritePaths=-/etc/sysctl.d\n",
+            !writes(&["/usr", "/boot", "/efi", "/etc"]),
+        ),
         ("ProtectHome=read-only\n", !writes(&["/home", "/root", "/run/user"])),
         ("PrivateTmp=yes\n", !used.into_iter().any(|path| is_below(path, &["/tmp", "/var/tmp"]))),
     ];
@@ -136,6 +140,12 @@ fn command(program: &Path, agent: &RunArgs, socket: &Path) -> String {
         let seconds = |time: Duration| format!("{}s", time.as_secs());
         let time = agent.keep_images.0.map_or_else(|| "forever".to_owned(), seconds);
         option("--keep-images", OsStr::new(&time));
+    }
+    if agent.keep_logs != usual.keep_logs.age {
+        option("--keep-logs", OsStr::new(&format!("{}s", agent.keep_logs.as_secs())));
+    }
+    if agent.keep_logs_size != usual.keep_logs.size {
+        option("--keep-logs-size", OsStr::new(&agent.keep_logs_size.to_string()));
     }
     match agent.log_format {
         Format::Human => {}

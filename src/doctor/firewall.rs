@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use ipnet::Ipv4Net;
 
-use super::Finding;
+use crate::api::Finding;
 
 const CHECK: &str = "firewall";
 /// Where `ufw allow` and `ufw deny` store their rules.

@@ -9,7 +9,9 @@ use ipnet::Ipv4Net;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
-use super::{Finding, firewall};
+use super::firewall;
+use super::kernel::{self, Limit, setting};
+use crate::api::Finding;
 use crate::docker::EngineError;
 use crate::docker::api::{DockerApi, EngineReport};
 use crate::logic::room::Space;
@@ -55,12 +57,29 @@ pub enum Standing {
 
 /// Runs all checks of this machine.
 pub async fn examine(subject: &Subject) -> Vec<Finding> {
-    let mut findings = Vec::new();
     let report = match DockerApi::connect(&subject.docker) {
         Ok(engine) => engine.report().await,
         Err(error) => Err(error),
     };
-    match &report {
+    let subject = subject.clone();
+    blocking(move || examine_with(&subject, &report)).await
+}
+
+/// Changes the kernel settings of [fixable](Finding::fixable) findings. Returns the result of each change.
+pub async fn fix(agent: Standing) -> Vec<Finding> {
+    blocking(move || kernel::fix(agent == Standing::Member)).await
+}
+
+/// Checks read many files and run programs, which must not block an agent.
+async fn blocking(work: impl FnOnce() -> Vec<Finding> + Send + 'static) -> Vec<Finding> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
+        vec![Finding::problem("doctor", error.to_string(), "report this as a bug")]
+    })
+}
+
+fn examine_with(subject: &Subject, report: &Result<EngineReport, EngineError>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    match report {
         Ok(report) => findings.extend(docker(report)),
         Err(error) => findings.push(no_docker(error)),
     }
@@ -68,8 +87,9 @@ pub async fn examine(subject: &Subject) -> Vec<Finding> {
     findings.push(rights());
     findings.push(firewall_program());
     findings.push(addresses(subject.pool, network::preflight(subject.pool, subject.overlay)));
-    findings.push(forwarding(&setting("net/ipv4/ip_forward"), subject.agent));
-    findings.push(bridges(setting("net/bridge/bridge-nf-call-iptables").is_some()));
+    findings.push(forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
+    findings.push(bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
+    findings.extend(kernel::limits().iter().map(Limit::judge));
     findings.extend(firewall::examine(subject.listen.port(), subject.pool));
     findings.push(state(&subject.data_dir));
     let folders = report.iter().map(|report| ("images", PathBuf::from(&report.folder)));
@@ -97,7 +117,8 @@ pub(super) fn docker(report: &EngineReport) -> Vec<Finding> {
         false => Finding::warning(
             "live-restore",
             "containers stop when Docker restarts, for example during an update",
-            "set `\"live-restore\": true` in /etc/docker/daemon.json and reload Docker",
+            "set `\"live-restore\": true` in /etc/docker/daemon.json and run `systemctl \
+             reload docker`",
         ),
     });
     let limits = warnings.iter().filter(|words| {
@@ -167,7 +188,7 @@ fn firewall_program() -> Finding {
         false => Finding::problem(
             "nftables",
             "`nft` is not installed",
-            "install the package `nftables` of your distribution",
+            "install it, for example with `apt-get install nftables`",
         ),
     }
 }
@@ -190,10 +211,6 @@ pub(super) fn addresses(pool: Ipv4Net, preflight: Result<(), NetworkError>) -> F
     }
 }
 
-fn setting(path: &str) -> Option<String> {
-    fs::read_to_string(Path::new("/proc/sys").join(path)).ok().map(|text| text.trim().to_owned())
-}
-
 /// Checks that the kernel forwards packets between containers and other hosts.
 pub(super) fn forwarding(value: &Option<String>, agent: Standing) -> Finding {
     let check = "forwarding";
@@ -202,12 +219,12 @@ pub(super) fn forwarding(value: &Option<String>, agent: Standing) -> Finding {
         (Some(_), Standing::None | Standing::Alone) => {
             Finding::ok(check, "`net.ipv4.ip_forward` is 0; the agent will enable it")
         }
-        (Some(_), Standing::Member) => Finding::problem(
-            check,
-            "`net.ipv4.ip_forward` is 0: containers cannot reach other hosts",
-            "find out which program disables it, and set `net.ipv4.ip_forward = 1` in \
-             /etc/sysctl.d",
-        ),
+        (Some(_), Standing::Member) => {
+            let found = "`net.ipv4.ip_forward` is 0: containers cannot reach other hosts";
+            let remedy = "run `muster doctor --fix`, or `sysctl -w net.ipv4.ip_forward=1`; if it \
+                          happens again, find out which program disables it";
+            Finding { fixable: true, ..Finding::problem(check, found, remedy) }
+        }
         (None, _) => Finding::problem(
             check,
             "cannot read `net.ipv4.ip_forward`",

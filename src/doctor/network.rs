@@ -1,6 +1,6 @@
 //! Evaluates the network paths between all hosts, and their DNS resolvers. Pure.
 
-use super::Finding;
+use crate::api::Finding;
 use crate::api::{
     Found, HostPaths, Liveness, NetworkReport, PathReport, ResolverReport, TunnelReport,
 };
@@ -187,13 +187,14 @@ pub fn judge_resolver(host: Option<&str>, report: &ResolverReport) -> Vec<Findin
             ),
         ),
     };
+    // Without the address, `muster doctor` shows this in one row for all hosts.
+    let which = host.map(|_| format!("{whose} at {address}")).unwrap_or_default();
     let outside = match &outside.error {
         None => Finding::ok("dns", format!("other names are forwarded to `{}`", outside.name)),
         Some(error) => Finding::warning(
             "dns",
             format!(
-                "the resolver{whose} at {address} cannot resolve names outside the cluster: `{}` \
-                 returned {error}",
+                "the resolver{which} cannot resolve names outside the cluster: `{}` returned {error}",
                 outside.name
             ),
             "check that /etc/resolv.conf on the host names a working resolver; until then, \

@@ -1,6 +1,6 @@
 //! Evaluates what the agent knows about the other hosts. Pure.
 
-use super::Finding;
+use crate::api::Finding;
 use crate::api::{Liveness, Node, PeerReport, TunnelReport};
 
 /// Clock difference that makes logs and events hard to correlate. No decision depends on it.
@@ -96,7 +96,7 @@ fn one(report: &PeerReport) -> Vec<Finding> {
         true => Finding::warning(
             "clocks",
             format!("the clock of `{name}` differs by {skew} ms"),
-            "synchronize the clock of every host, for example with `chrony` or `systemd-timesyncd`",
+            "synchronize the clock of every host, for example with `timedatectl set-ntp true`",
         ),
     });
     findings.extend(mtu.map(|mtu| match mtu < MTU_FULL {

@@ -7,8 +7,8 @@ use crate::api::{Liveness, PeerReport, TunnelReport};
 use crate::docker::api::EngineReport;
 use crate::network::NetworkError;
 
-fn verdicts(findings: &[Finding]) -> Vec<(&'static str, Verdict)> {
-    findings.iter().map(|finding| (finding.check, finding.verdict)).collect()
+fn verdicts(findings: &[Finding]) -> Vec<(&str, Verdict)> {
+    findings.iter().map(|finding| (finding.check.as_str(), finding.verdict)).collect()
 }
 
 fn engine() -> EngineReport {
@@ -104,6 +104,24 @@ fn forwarding_that_is_off_is_a_problem_only_for_a_member() {
     assert_eq!(case(Some("0"), Standing::None), Verdict::Ok);
     assert_eq!(case(Some("0"), Standing::Member), Verdict::Problem);
     assert_eq!(case(None, Standing::None), Verdict::Problem);
+}
+
+#[test]
+fn a_limit_that_is_nearly_exhausted_can_be_fixed() {
+    let of = |used| {
+        let (check, setting, what) = ("inotify", "fs.inotify.max_user_instances", "instances");
+        kernel::Limit { check, setting, what, used, max: 128 }.judge()
+    };
+    assert_eq!((of(95).verdict, of(95).fixable), (Verdict::Ok, false));
+    assert_eq!((of(96).verdict, of(96).fixable), (Verdict::Warning, true));
+    assert_eq!(of(128).verdict, Verdict::Problem);
+    assert!(of(96).remedy.unwrap().ends_with("`sysctl -w fs.inotify.max_user_instances=256`"));
+}
+
+#[test]
+fn a_stored_setting_replaces_its_old_value_only() {
+    let old = "# mine\nfs.a = 1\nfs.ab=2";
+    assert_eq!(kernel::with_setting(old, "fs.a", 4), "# mine\nfs.ab=2\nfs.a = 4\n");
 }
 
 #[test]

@@ -60,6 +60,23 @@ pub struct AgentConfig {
     pub metrics: Option<SocketAddr>,
     /// How long to keep unneeded images; `None` keeps them forever.
     pub keep_images: Option<Duration>,
+    /// How much output of removed containers to keep.
+    pub keep_logs: KeepLogs,
+}
+
+/// Limits for the output of removed containers, for each service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeepLogs {
+    /// Maximum time since the removal.
+    pub age: Duration,
+    /// Maximum size in bytes.
+    pub size: u64,
+}
+
+impl Default for KeepLogs {
+    fn default() -> Self {
+        Self { age: Duration::from_secs(7 * 24 * 3600), size: 20 << 20 }
+    }
 }
 
 /// Default of [`AgentConfig::keep_images`].
@@ -75,6 +92,7 @@ impl Default for AgentConfig {
             listen: SocketAddr::from(([0, 0, 0, 0], DEFAULT_PORT)),
             metrics: None,
             keep_images: Some(DEFAULT_KEEP_IMAGES),
+            keep_logs: KeepLogs::default(),
         }
     }
 }

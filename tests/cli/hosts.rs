@@ -180,6 +180,34 @@ fn a_doctor_asks_the_agent_for_the_other_hosts() {
 }
 
 #[test]
+fn a_doctor_shows_all_hosts_in_one_table_and_fixes_only_when_asked() {
+    let cluster = Cluster::new(SHOP);
+    let finding = |host: &str, check: &str, verdict: &str, found: &str| {
+        let fixable = verdict == "warning";
+        let json = serde_json::json!({
+            "host": host, "check": check, "verdict": verdict, "found": found, "fixable": fixable,
+        });
+        serde_json::from_value(json).unwrap()
+    };
+    cluster.agent.state().findings = vec![
+        finding("beta", "docker", "ok", "Docker 28 answers"),
+        finding("gamma", "docker", "ok", "Docker 28 answers"),
+        finding("gamma", "conntrack", "warning", "nearly full"),
+    ];
+    let doctor = "doctor --docker unix:///nowhere/docker.sock";
+    let words = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let table = words(cluster.run(doctor).stdout);
+    for row in
+        ["problem docker alpha no", "ok docker beta, gamma Docker 28", "conntrack gamma nearly"]
+    {
+        assert!(table.contains(row), "{row}: {table}");
+    }
+    let fixed = cluster.run(&format!("{doctor} --fix"));
+    assert!(fixed.stderr.contains("nearly full on `gamma`"), "{}", fixed.stderr);
+    assert!(!fixed.stdout.contains("nearly full"), "{}", fixed.stdout);
+}
+
+#[test]
 fn the_unit_for_systemd_is_printed_with_the_options_that_were_given() {
     let sandbox = Sandbox::new();
     let ended = sandbox.run("agent install --print --listen 0.0.0.0:7411");

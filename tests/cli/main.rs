@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod adopt;
+mod alerts;
 mod alone;
 mod apps;
 mod backup;
@@ -24,7 +25,9 @@ mod hosts;
 mod images;
 mod ingress;
 mod jobs;
+mod old_logs;
 mod people;
+mod receivers;
 mod seeing;
 mod snapshots;
 mod starting;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use muster::agent::Agent;
 use muster::api::ApiError;
 use muster::api::server::Listener;
-use muster::config::{AgentConfig, StateKeyChoice};
+use muster::config::{AgentConfig, KeepLogs, StateKeyChoice};
 use muster::docker::fake::{Behaviour, FakeEngine, FakeImage};
 use muster::supervisor::Supervisor;
 use tokio::runtime::Runtime;
@@ -61,6 +61,7 @@ impl Host {
             listen: ([127, 0, 0, 1], port).into(),
             metrics: None,
             keep_images: None,
+            keep_logs: KeepLogs::default(),
         };
         let host = Self {
             sandbox,
@@ -243,7 +244,9 @@ fn the_app_is_brought_up_from_elsewhere(laptop: &Sandbox) {
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n");
     assert_eq!(laptop.run("plan").code, 2, "the file says two");
     well(&laptop.run("config -q"));
-    assert_eq!(laptop.run("doctor -q").code, 0, "this machine is no host");
+    // The host's Docker is checked, and not that of this machine.
+    let doctor = laptop.run("doctor -q").stdout;
+    assert!(doctor.contains("`/nowhere`") && !doctor.contains("docker.sock"), "{doctor}");
 }
 
 fn what_belongs_to_a_host_is_refused(laptop: &Sandbox) {

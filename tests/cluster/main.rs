@@ -9,6 +9,7 @@
 mod adopt;
 mod backup;
 mod builds;
+mod care;
 mod clients;
 mod cluster;
 mod consoles;

@@ -1,21 +1,14 @@
-//! Reads and writes what all hosts share: the account, the cluster's authority, and certificates with their keys.
+//! Reads what all hosts share: the account, the cluster's authority, and certificates with their keys.
 
 use std::collections::BTreeSet;
 
-use data_encoding::BASE64;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
 use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::{ApiError, StoredChanged};
+use crate::agent::stored::managed::decode;
+use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::certificates::Entries;
-use crate::logic::core::{Core, Event};
 use crate::logic::state::State;
-use crate::model::{
-    AcmeAccount, CertificateEntry, LocalAuthority, StoredChange, StoredInfo, StoredKind, StoredName,
-};
+use crate::model::{AcmeAccount, CertificateEntry, LocalAuthority, StoredKind, StoredName};
 
 /// Name of the [`AcmeAccount`].
 const ACCOUNT: &str = "acme";
@@ -86,52 +79,7 @@ impl Stored {
     }
 }
 
-fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
-    let decoded = serde_json::from_slice(&BASE64.decode(text.as_bytes()).ok()?);
-    decoded.inspect_err(|error| tracing::warn!(%error, "cannot read a stored certificate")).ok()
-}
-
 /// Reads one entry of a certificate.
 pub(super) fn entry(state: &State, name: &StoredName) -> Option<CertificateEntry> {
     decode(&state.stored_text(name)?)
-}
-
-impl<E: Engine> Agent<E> {
-    /// Writes an object to the disk of this host and another one, or removes it. Does nothing if `is_wanted` returns
-    /// false.
-    ///
-    /// # Errors
-    ///
-    /// If it cannot be stored here; then nothing has changed.
-    pub(super) async fn write_stored<T: Serialize>(
-        &self,
-        cluster: &Cluster<E>,
-        name: StoredName,
-        content: Option<&T>,
-        is_wanted: impl FnOnce(&State) -> bool + Send + 'static,
-    ) -> Result<StoredChanged, ApiError> {
-        let bytes = content.map(serde_json::to_vec).transpose();
-        let bytes =
-            bytes.map_err(|error| ApiError::cluster(format!("bug: cannot encode: {error}")))?;
-        let now = cluster.core.now().wall;
-        let draft = move |core: &Core| {
-            if !is_wanted(core.state()) {
-                return Ok((None, false));
-            }
-            let known = core.state().stored_info(&name);
-            let created = known.map_or(now, |known| known.created);
-            let file = bytes.map(|bytes| {
-                let size = bytes.len() as u64;
-                let info = StoredInfo { created, updated: now, size, ..StoredInfo::default() };
-                (info, BASE64.encode(&bytes))
-            });
-            Ok((Some(Event::Stored(Box::new(StoredChange { name, file }))), true))
-        };
-        let (changed, written) = cluster.changes.draft(draft).await?;
-        if !changed {
-            return Ok(StoredChanged { changed, stored: 0, alive: 0 });
-        }
-        let (stored, alive) = self.copy(cluster, written).await?;
-        Ok(StoredChanged { changed, stored, alive })
-    }
 }

@@ -14,7 +14,9 @@ use crate::logic::core::Core;
 use crate::model::{Certificate, HostFacts, RouteTls, SiteRoute, Sites, WallSeconds};
 
 /// Returns all web addresses with their certificates.
-pub(super) async fn view<E: Engine>(cluster: &Cluster<E>) -> Result<WebAddressesView, ApiError> {
+pub(in crate::agent) async fn view<E: Engine>(
+    cluster: &Cluster<E>,
+) -> Result<WebAddressesView, ApiError> {
     let stored = Stored::of(cluster).await?;
     let sites = cluster.certificates.sites(Sites::clone).unwrap_or_default();
     let (local, now) = (cluster.certificates.local(), cluster.core.now().wall);

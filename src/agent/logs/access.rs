@@ -11,7 +11,7 @@ use jiff::{Timestamp, Zoned};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::LOOK;
+use super::container::LOOK;
 use crate::api::{AccessForm, LogLine, LogsQuery};
 use crate::ingress::access::Access;
 use crate::model::ReplicaId;

@@ -1,16 +1,20 @@
 //! Reads a container's log and returns each line once, even if the container or Docker restarts.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::StreamExt;
 use tokio::sync::mpsc;
 
-use super::LOOK;
 use crate::api::{LogLine, LogsReader};
 use crate::docker::{Engine, EngineError, LogOptions};
 use crate::model::{Container, ContainerState};
 
+/// Capacity of the channel to the reader. A slow reader slows down the containers' log streams.
+pub(in crate::agent) const LINES: usize = 256;
+/// Polling interval for new and restarted containers while following.
+pub(super) const LOOK: Duration = Duration::from_millis(500);
 /// Maximum length of a line; longer ones are split.
 const LINE_MAX: usize = 64 * 1024;
 /// Length of a short container id, as Docker displays it.

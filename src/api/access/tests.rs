@@ -22,7 +22,7 @@ const ALL: u8 = VIEWERS | OPERATORS | SOCKET;
 const CHANGE: u8 = OPERATORS | SOCKET;
 
 /// Every route with its permitted clients.
-const WHO: [(&str, u8); 78] = [
+const WHO: [(&str, u8); 87] = [
     ("/v1/status", ALL),
     ("/v1/init", SOCKET),
     ("/v1/join", SOCKET),
@@ -96,6 +96,15 @@ const WHO: [(&str, u8); 78] = [
     ("/v1/ingress/set", CHANGE),
     ("/v1/ingress/certificates/add", CHANGE),
     ("/v1/ingress/certificates/remove", CHANGE),
+    ("/v1/alerts", ALL),
+    ("/v1/alerts/channels/add", CHANGE),
+    ("/v1/alerts/channels/remove", CHANGE),
+    ("/v1/alerts/channels/test", CHANGE),
+    ("/v1/logs/sinks", ALL),
+    ("/v1/logs/sinks/add", CHANGE),
+    ("/v1/logs/sinks/remove", CHANGE),
+    ("/v1/doctor", ALL),
+    ("/v1/doctor/fix", CHANGE),
     ("/v1/compose", SOCKET),
     ("/v1/compose/adopt", SOCKET),
     ("/v1/compose/clean", SOCKET),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::api::{
     AdoptProject, Advice, ApiError, Asker, AttachRequest, CopyRequest, ExecRequest, FillVolume,
-    ForwardRequest, Happening, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
+    Finding, ForwardRequest, Happening, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
     OwnCertificateView, ProviderView, Refusal, RestoreRequest, RestoreVolumes, RolloutView,
     RunView, SetAcme, SetBackups, StartRun, StoreRequest, SubmitRequest,
 };
@@ -96,6 +96,8 @@ pub struct FakeState {
     pub compose: Vec<ComposeContainer>,
     /// All projects of Docker Compose that were to be taken over, oldest first.
     pub adopting: Vec<AdoptProject>,
+    /// What the hosts find when they check themselves.
+    pub findings: Vec<Finding>,
     /// Number of queries for resource usage.
     pub measured: u64,
     /// Denied requests, with the client.

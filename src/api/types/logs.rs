@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
 
+use crate::docker::leading_time;
 use crate::model::{AppName, ReplicaId, ServiceName};
 
 /// Selects a part of an app's logs.
@@ -39,6 +41,59 @@ pub struct LogsQuery {
     /// Requests to web addresses in this form instead of the output of containers. Older agents ignore this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessForm>,
+    /// Whether to return the output of removed containers. Older agents ignore this.
+    #[serde(default, skip_serializing_if = "Previous::is_no")]
+    pub previous: Previous,
+    /// Only lines that match this regular expression; applied after `tail`. Older agents ignore this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grep: Option<String>,
+}
+
+/// Whether to return the output of removed containers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Previous {
+    /// Only that of existing containers.
+    #[default]
+    No,
+    /// Both.
+    Also,
+    /// Only that of removed containers.
+    Only,
+}
+
+impl Previous {
+    fn is_no(&self) -> bool {
+        *self == Self::No
+    }
+}
+
+/// Selects lines by [`LogsQuery::grep`].
+#[derive(Debug, Clone)]
+pub struct Grep {
+    pattern: Regex,
+    /// Whether lines begin with their time, which the pattern does not see.
+    timestamps: bool,
+}
+
+impl Grep {
+    /// Returns `None` if the query has no pattern.
+    ///
+    /// # Errors
+    ///
+    /// A message for users, if the pattern is invalid.
+    pub fn of(query: &LogsQuery) -> Result<Option<Self>, String> {
+        let Some(text) = &query.grep else { return Ok(None) };
+        let pattern =
+            Regex::new(text).map_err(|error| format!("invalid pattern `{text}`: {error}"))?;
+        Ok(Some(Self { pattern, timestamps: query.timestamps }))
+    }
+
+    /// Returns true if the line is selected.
+    pub fn matches(&self, line: &LogLine) -> bool {
+        let time = leading_time(line.line.as_bytes()).filter(|_| self.timestamps);
+        self.pattern.is_match(&line.line[time.map_or(0, |(_, length)| length)..])
+    }
 }
 
 /// Form of an access log.
@@ -65,6 +120,8 @@ impl LogsQuery {
             notes: false,
             resume: BTreeMap::new(),
             access: None,
+            previous: Previous::No,
+            grep: None,
         }
     }
 }

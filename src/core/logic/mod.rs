@@ -14,6 +14,7 @@
 //! - Results for packets and DNS: [`endpoints`] and [`names`]. [`certificates`] is about those of web addresses.
 //! - [`volume_backup`] decides which volumes are backed up and restored, and when. [`standby`] decides which hosts keep
 //!   copies of volumes, and which copy takes over.
+//! - [`alerts`] decides when people are told about problems.
 //! - Measurements: [`usage`] computes rates, [`recommender`] recommended reservations, [`busy`] the load of a host.
 
 pub mod core;
@@ -54,6 +55,7 @@ pub mod endpoints;
 pub mod names;
 pub mod sites;
 
+pub mod alerts;
 pub mod busy;
 pub mod certificates;
 pub mod cleanup;

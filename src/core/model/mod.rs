@@ -4,6 +4,7 @@
 //! sent between hosts: new fields must have `#[serde(default)]`, and the meaning of a field must never change.
 
 mod adoption;
+mod alert;
 mod autoscale;
 mod backup;
 mod backup_rules;
@@ -26,6 +27,7 @@ mod job;
 mod local_data;
 mod local_image;
 mod local_volume;
+mod log_sink;
 mod login;
 mod network;
 mod observed;
@@ -57,6 +59,7 @@ mod vertical;
 mod volume_backup;
 
 pub use adoption::*;
+pub use alert::*;
 pub use autoscale::*;
 pub use backup::*;
 pub use backup_rules::*;
@@ -79,6 +82,7 @@ pub use job::*;
 pub use local_data::*;
 pub use local_image::*;
 pub use local_volume::LocalVolume;
+pub use log_sink::*;
 pub use login::*;
 pub use network::*;
 pub use observed::*;

@@ -269,6 +269,9 @@ pub struct HostFacts {
     /// Why its ingress does not serve web addresses completely.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_problems: Vec<String>,
+    /// Whether it can send alerts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub alerts: bool,
     /// Whether its kernel supports SCTP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sctp: bool,
@@ -318,6 +321,7 @@ impl HostFacts {
             standbys: true,
             ingress: true,
             ingress_problems: Vec::new(),
+            alerts: true,
             sctp: false,
             own_addresses: None,
             inventory: Inventory::default(),

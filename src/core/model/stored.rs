@@ -36,6 +36,12 @@ pub enum StoredKind {
     Ingress,
     /// A certificate for web addresses with its key, named after the first host name. Only agents can read it.
     Certificate,
+    /// A [`Channel`](super::Channel) for alerts. Only agents can read it.
+    Channel,
+    /// An [`OpenAlert`](super::OpenAlert). Managed by agents.
+    Alert,
+    /// A [`LogSink`](super::LogSink). Only agents can read it.
+    Sink,
 }
 
 impl StoredKind {
@@ -49,6 +55,9 @@ impl StoredKind {
             Self::Backup => "backup",
             Self::Ingress => "ingress",
             Self::Certificate => "certificate",
+            Self::Channel => "channel",
+            Self::Alert => "alert",
+            Self::Sink => "sink",
         }
     }
 
@@ -61,6 +70,8 @@ impl StoredKind {
             Self::Image => "muster pull",
             Self::Backup => "muster backup",
             Self::Ingress | Self::Certificate => "muster ingress",
+            Self::Channel | Self::Alert => "muster notify",
+            Self::Sink => "muster log-sink",
         }
     }
 
@@ -69,7 +80,14 @@ impl StoredKind {
         match self {
             Self::Config => 1000,
             Self::Secret => 500,
-            Self::Login | Self::Image | Self::Backup | Self::Ingress | Self::Certificate => 64,
+            Self::Login
+            | Self::Image
+            | Self::Backup
+            | Self::Ingress
+            | Self::Certificate
+            | Self::Channel
+            | Self::Alert
+            | Self::Sink => 64,
         }
     }
 }
@@ -90,6 +108,11 @@ pub struct StoredName {
 }
 
 impl StoredName {
+    /// Creates a name without checking it.
+    pub fn new(kind: StoredKind, name: &str) -> Self {
+        Self { kind, name: name.to_owned() }
+    }
+
     /// Returns true if Docker accepts the name, or if it can be a registry.
     pub fn is_valid(&self) -> bool {
         let mut bytes = self.name.as_bytes();
@@ -98,7 +121,10 @@ impl StoredName {
             | StoredKind::Secret
             | StoredKind::Image
             | StoredKind::Backup
-            | StoredKind::Ingress => (&b"-_."[..], NAME_MAX),
+            | StoredKind::Ingress
+            | StoredKind::Channel
+            | StoredKind::Alert
+            | StoredKind::Sink => (&b"-_."[..], NAME_MAX),
             StoredKind::Login => (&b"-_.:"[..], REGISTRY_MAX),
             StoredKind::Certificate => {
                 bytes = bytes.strip_prefix(b"*.").unwrap_or(bytes);
@@ -116,7 +142,10 @@ impl StoredName {
 impl fmt::Display for StoredName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            StoredKind::Config | StoredKind::Secret => write!(f, "{} `{}`", self.kind, self.name),
+            StoredKind::Config | StoredKind::Secret | StoredKind::Channel | StoredKind::Alert => {
+                write!(f, "{} `{}`", self.kind, self.name)
+            }
+            StoredKind::Sink => write!(f, "log sink `{}`", self.name),
             StoredKind::Login => write!(f, "login for `{}`", self.name),
             StoredKind::Image => write!(f, "image `{}`", self.name),
             StoredKind::Backup => f.write_str("settings of backups"),
@@ -163,6 +192,9 @@ impl TryFrom<String> for PieceKey {
             Some("backup") => StoredKind::Backup,
             Some("ingress") => StoredKind::Ingress,
             Some("certificate") => StoredKind::Certificate,
+            Some("channel") => StoredKind::Channel,
+            Some("alert") => StoredKind::Alert,
+            Some("sink") => StoredKind::Sink,
             Some(_) | None => return Err(NoPieceKey),
         };
         let name = StoredName { kind, name: name.unwrap_or_default().to_owned() };

@@ -17,8 +17,8 @@ use crate::logic::cron;
 use crate::logic::targets::{Target, Targets, run_of};
 use crate::model::{
     Assignment, Cause, Concurrency, Deployment, HostId, Job, LeftOut, Liveness, MissedFires,
-    ReplicaId, Run, RunRequest, RunState, RunWish, Runs, Schedule, ServiceName, Variant, Waiting,
-    WallSeconds, WhyLeftOut,
+    ReplicaId, Revision, Run, RunRequest, RunState, RunWish, Runs, Schedule, ServiceName, Variant,
+    Waiting, WallSeconds, WhyLeftOut,
 };
 
 /// Number of completed runs to keep per name, with their containers and logs.
@@ -30,9 +30,18 @@ const ANNOUNCE: Duration = Duration::from_millis(500);
 /// Maximum interval between checks of the wall clock, which may be changed at any time.
 const LOOK: u64 = 30;
 
+/// Suffix of the name of one-off containers.
+const ONE_OFF: &str = "-run";
+
 /// Returns the name for replicas of `muster run SERVICE`, so that they do not receive requests for the service.
 pub fn run_name(service: &ServiceName) -> ServiceName {
-    ServiceName::new(format!("{service}-run"))
+    ServiceName::new(format!("{service}{ONE_OFF}"))
+}
+
+/// Returns true if the replicas with this name are runs of a job, or one-off containers.
+pub fn is_run_name(revision: &Revision, name: &ServiceName) -> bool {
+    revision.jobs.contains_key(name)
+        || (name.as_str().ends_with(ONE_OFF) && !revision.deployments.contains_key(name))
 }
 
 impl Runs {

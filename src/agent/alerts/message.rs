@@ -1,0 +1,131 @@
+//! The text and the JSON of a message with alerts. Pure.
+
+use serde::Serialize;
+
+use crate::logic::alerts::Notice;
+use crate::model::{Alert, AlertKind, WallSeconds};
+
+/// Maximum length of the text in bytes. Discord accepts 2000 characters, ntfy 4096 bytes.
+const TEXT_MAX: usize = 1_900;
+/// Maximum length of the title in characters.
+const TITLE_MAX: usize = 120;
+
+/// One message. Webhooks and commands get it as JSON.
+#[derive(Debug, Serialize)]
+pub(super) struct Message {
+    /// Id of the cluster.
+    cluster: String,
+    /// Name of the sending host.
+    host: String,
+    /// A summary.
+    pub(super) title: String,
+    /// One line per alert. Slack, Mattermost and Google Chat show this field.
+    pub(super) text: String,
+    /// The same for Discord.
+    content: String,
+    alerts: Vec<Item>,
+}
+
+#[derive(Debug, Serialize)]
+struct Item {
+    status: &'static str,
+    #[serde(flatten)]
+    alert: Alert,
+    since: WallSeconds,
+}
+
+impl Message {
+    pub(super) fn new(cluster: &str, host: &str, notices: &[Notice]) -> Self {
+        let lines: Vec<String> = notices.iter().map(line).collect();
+        let n_resolved = notices.iter().filter(|notice| notice.is_resolved).count();
+        let title = match (lines.as_slice(), notices.len() - n_resolved) {
+            ([only], _) => only.chars().take(TITLE_MAX).collect(),
+            (_, 0) => format!("{n_resolved} problems resolved"),
+            (_, n_new) if n_resolved == 0 => format!("{n_new} problems"),
+            (_, n_new) => format!("{n_new} new, {n_resolved} resolved"),
+        };
+        let item = |notice: &Notice| Item {
+            status: if notice.is_resolved { "resolved" } else { "firing" },
+            alert: notice.alert.clone(),
+            since: notice.since,
+        };
+        let text = joined(&lines);
+        Self {
+            cluster: cluster.to_owned(),
+            host: host.to_owned(),
+            title: format!("muster: {title}"),
+            content: text.clone(),
+            text,
+            alerts: notices.iter().map(item).collect(),
+        }
+    }
+
+    /// Returns true if it reports a new problem.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.alerts.iter().any(|one| one.status == "firing" && one.alert.kind != AlertKind::Test)
+    }
+
+    pub(super) fn json(&self) -> String {
+        serde_json::to_string(self).expect("it contains only strings and numbers")
+    }
+}
+
+fn line(notice: &Notice) -> String {
+    let resolved = if notice.is_resolved { "resolved: " } else { "" };
+    format!("{resolved}{}", notice.alert.message)
+}
+
+/// Joins as many lines as fit.
+fn joined(lines: &[String]) -> String {
+    let mut length = 0;
+    let fits = |line: &&String| {
+        length += line.len() + 1;
+        length <= TEXT_MAX
+    };
+    let mut shown: Vec<String> = lines.iter().take_while(fits).cloned().collect();
+    if shown.len() < lines.len() {
+        shown.push(format!("and {} more: see `muster notify ls`", lines.len() - shown.len()));
+    }
+    shown.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn down(host: usize, is_resolved: bool) -> Notice {
+        let (subject, message) = (format!("h{host}"), format!("host `h{host}` is down"));
+        let alert = Alert { kind: AlertKind::HostDown, subject, message };
+        Notice { alert, since: WallSeconds(7), is_resolved }
+    }
+
+    #[test]
+    fn a_message_has_fields_for_programs_and_text_for_chats() {
+        let message = Message::new("c1", "h1", &[down(2, true)]);
+        let text = "resolved: host `h2` is down";
+        let alert = serde_json::json!({
+            "status": "resolved", "kind": "host_down", "subject": "h2",
+            "message": "host `h2` is down", "since": 7,
+        });
+        let expected = serde_json::json!({
+            "cluster": "c1", "host": "h1", "title": format!("muster: {text}"),
+            "text": text, "content": text, "alerts": [alert],
+        });
+        assert_eq!(serde_json::to_value(&message).unwrap(), expected);
+        assert!(!message.is_urgent());
+    }
+
+    #[test]
+    fn many_alerts_are_one_message_that_chats_accept() {
+        let notices: Vec<Notice> = (100..300).map(|host| down(host, host < 110)).collect();
+        let message = Message::new("c1", "h1", &notices);
+        assert_eq!(message.title, "muster: 190 new, 10 resolved");
+        assert!(message.text.len() < 2000 && message.is_urgent());
+        assert!(
+            message.text.ends_with("\nand 110 more: see `muster notify ls`"),
+            "{}",
+            message.text
+        );
+        assert_eq!(message.alerts.len(), 200);
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds the problems of a cluster that need a person. Pure.
+
+use crate::agent::views;
+use crate::agent::volume_backups;
+use crate::api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
+use crate::logic::core::Core;
+use crate::model::{
+    Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, RunState, Stage, WallSeconds,
+};
+
+/// Maximum length of a message in characters, as errors of the engine can be long.
+const MESSAGE_MAX: usize = 300;
+
+/// Returns all problems except for those of certificates.
+pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
+    let nodes = views::nodes(core);
+    let mut all: Vec<Alert> = nodes.iter().flat_map(of_host).collect();
+    for (app, services) in views::services_of_all(core) {
+        all.extend(services.iter().filter_map(|service| of_update(&app, service)));
+        all.extend(core.state().plan(&app).into_iter().flat_map(of_jobs));
+        if services.iter().any(is_short)
+            && let Ok(detail) = views::app(core, &app, wall)
+        {
+            all.extend(of_services(&detail, &nodes));
+        }
+    }
+    let backups = volume_backups::overview(core);
+    if backups.settings.is_some() {
+        all.extend(backups.hosts.iter().flat_map(of_backups));
+    }
+    all
+}
+
+/// Returns the problems of certificates.
+pub(super) fn of_certificates(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
+    all.sites.iter().filter_map(|site| {
+        let message = format!("the certificate of `{}`: {}", site.host, site.problem.as_ref()?);
+        Some(alert(AlertKind::CertificateFailing, &site.host, &message))
+    })
+}
+
+fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
+    let line = message.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+    Alert { kind, subject: subject.to_owned(), message: line.take(MESSAGE_MAX).collect() }
+}
+
+fn because(reason: Option<&String>) -> String {
+    reason.map(|reason| format!(": {reason}")).unwrap_or_default()
+}
+
+fn of_host(node: &Node) -> impl Iterator<Item = Alert> {
+    let name = &node.name;
+    let down = (node.liveness == Liveness::Dead).then_some((AlertKind::HostDown, "is down"));
+    let disk = match (node.state_disk_failing, node.disk_full) {
+        (true, _) => Some((AlertKind::DiskFull, "cannot write its state to disk")),
+        (false, true) => Some((AlertKind::DiskFull, "has almost no free disk space")),
+        (false, false) => None,
+    };
+    let all = down.into_iter().chain(disk);
+    all.map(move |(kind, words)| alert(kind, name, &format!("host `{name}` {words}")))
+}
+
+fn is_short(service: &ServiceView) -> bool {
+    service.held.is_none() && service.ready.max(service.completed) < service.wanted
+}
+
+/// Reports services that lack ready replicas, unless those are starting for the first time or waiting for their turn.
+fn of_services(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
+    let trouble = |replica: &ReplicaView| {
+        let host = &replica.host;
+        if nodes.iter().any(|node| node.name == *host && node.liveness == Liveness::Dead) {
+            return Some(format!(": host `{host}` is down"));
+        }
+        let is_bad = match replica.phase {
+            Some(Phase::Failed | Phase::Backoff) => true,
+            // A replica that fails its checks is restarted, and then counts as starting again.
+            Some(Phase::Running) => {
+                !replica.ready && (replica.restarts > 0 || replica.health != Health::Starting)
+            }
+            Some(Phase::Starting) => replica.restarts > 0,
+            Some(Phase::Pending | Phase::Pulling | Phase::Stopping | Phase::Completed) | None => {
+                replica.stuck
+            }
+        };
+        (is_bad && !replica.past.stopped_by_hand).then(|| because(replica.reason.as_ref()))
+    };
+    let of_service = |service: &ServiceView| {
+        let ServiceView { service: name, ready, wanted, .. } = service;
+        let replicas = detail.replicas.iter().filter(|one| one.replica.service == *name);
+        let why = replicas.into_iter().find_map(trouble)?;
+        let subject = format!("{}/{name}", detail.summary.app);
+        let message = format!("service `{subject}` has {ready} of {wanted} replicas ready{why}");
+        Some(alert(AlertKind::ServiceUnhealthy, &subject, &message))
+    };
+    detail.services.iter().filter(|service| is_short(service)).filter_map(of_service).collect()
+}
+
+fn of_update(app: &AppName, service: &ServiceView) -> Option<Alert> {
+    let rollout = service.rollout.as_ref()?;
+    let words = match rollout.stage {
+        Stage::Paused | Stage::RollbackPaused => "was paused",
+        Stage::RolledBack => "was rolled back",
+        Stage::Rolling | Stage::Canary | Stage::RollingBack => return None,
+    };
+    let (subject, why) = (format!("{app}/{}", service.service), because(rollout.reason.as_ref()));
+    let message = format!("the update of `{subject}` {words}{why}");
+    Some(alert(AlertKind::UpdateFailed, &subject, &message))
+}
+
+/// Reports jobs whose last run was scheduled and has failed. Whoever starts a run by hand sees its result.
+fn of_jobs(plan: &Plan) -> impl Iterator<Item = Alert> {
+    plan.runs.iter().filter_map(|(job, runs)| {
+        let mut newest_first = runs.runs.values().rev();
+        let last = newest_first.find(|run| match run.state {
+            RunState::Succeeded => true,
+            RunState::Failed => matches!(run.cause, Cause::Clock { .. }),
+            RunState::Announced | RunState::Queued | RunState::Open => false,
+        });
+        let failed = last.filter(|run| run.state == RunState::Failed)?;
+        let subject = format!("{}/{job}", plan.app);
+        let message = format!("job `{subject}` failed{}", because(failed.reason.as_ref()));
+        Some(alert(AlertKind::JobFailed, &subject, &message))
+    })
+}
+
+fn of_backups(report: &HostBackupsView) -> impl Iterator<Item = Alert> {
+    let host = &report.host;
+    let volumes = report.volumes.iter().filter_map(move |one| {
+        let (volume, reason) = (&one.volume, one.failure.as_ref()?);
+        let message = format!("the backup of volume `{volume}` on `{host}` failed: {reason}");
+        Some(alert(AlertKind::BackupFailing, &format!("{host}/{volume}"), &message))
+    });
+    volumes.chain(report.problem.iter().map(move |reason| {
+        let message = format!("`{host}` cannot remove old backups: {reason}");
+        alert(AlertKind::BackupFailing, host, &message)
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::fake::samples::{detail, replica, service};
+    use crate::api::{RolloutView, VolumeBackupView};
+
+    /// Checks whether a service with one replica that is not ready causes an alert.
+    #[track_caller]
+    fn check(change: impl FnOnce(&mut ReplicaView), expected: Option<&str>) {
+        let mut one = ReplicaView { ready: false, reason: None, ..replica("web", 1) };
+        change(&mut one);
+        let app = detail(vec![one], vec![ServiceView { ready: 0, ..service("web", 1) }]);
+        let found = of_services(&app, &[]).pop().map(|alert| alert.message);
+        let start = "service `shop/web` has 0 of 1 replicas ready";
+        assert_eq!(found, expected.map(|why| format!("{start}{why}")));
+    }
+
+    #[test]
+    fn replicas_that_are_starting_are_no_problem() {
+        check(|one| one.phase = Some(Phase::Pulling), None);
+        check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Starting), None);
+        check(|one| (one.phase, one.stuck) = (None, false), None);
+    }
+
+    #[test]
+    fn replicas_that_crash_fail_their_checks_or_have_no_host_are() {
+        let crashes = |one: &mut ReplicaView| {
+            (one.phase, one.reason) = (Some(Phase::Backoff), Some("exit code 1\nagain".to_owned()));
+        };
+        check(crashes, Some(": exit code 1 again"));
+        check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Unhealthy), Some(""));
+        check(|one| (one.phase, one.stuck) = (None, true), Some(""));
+        let restarted = (Some(Phase::Running), Health::Starting, 1);
+        check(|one| (one.phase, one.health, one.restarts) = restarted, Some(""));
+    }
+
+    #[test]
+    fn an_update_is_a_problem_once_it_has_stopped() {
+        let found = |stage| {
+            let reason = Some("not healthy".to_owned());
+            let rollout =
+                RolloutView { stage, from: None, updated: 0, total: 1, failed: 1, reason };
+            let service = ServiceView { rollout: Some(rollout), ..service("web", 1) };
+            of_update(&"shop".into(), &service).map(|alert| alert.message)
+        };
+        assert_eq!(found(Stage::Canary), None);
+        let message = "the update of `shop/web` was rolled back: not healthy";
+        assert_eq!(found(Stage::RolledBack).as_deref(), Some(message));
+    }
+
+    #[test]
+    fn each_volume_whose_backup_failed_is_a_problem() {
+        let volume = |name: &str, failure: Option<&str>| VolumeBackupView {
+            volume: name.to_owned(),
+            failure: failure.map(str::to_owned),
+            ..VolumeBackupView::default()
+        };
+        let volumes = vec![volume("good", None), volume("bad", Some("no space"))];
+        let report = HostBackupsView { host: "h1".to_owned(), volumes, ..Default::default() };
+        let messages: Vec<String> = of_backups(&report).map(|alert| alert.message).collect();
+        assert_eq!(messages, ["the backup of volume `bad` on `h1` failed: no space"]);
+    }
+}

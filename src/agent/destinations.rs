@@ -1,0 +1,89 @@
+//! What channels for alerts and sinks for logs have in common: how users add, list and remove them.
+
+use serde::Serialize;
+
+use super::ask::ASK;
+use super::audit::Changed;
+use super::cluster::Cluster;
+use super::handle::Agent;
+use super::rpc::{Answer, Request};
+use super::stored::{check_name, unknown};
+use crate::api::{ApiError, Asker, DeliveryFailure, StoredChanged};
+use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::model::StoredName;
+
+impl<E: Engine> Agent<E> {
+    /// Stores the destination that `checked` returns, and records that in the audit log.
+    pub(super) async fn add_destination<T: Serialize + Sync>(
+        &self,
+        asker: &Asker,
+        name: StoredName,
+        checked: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("{} add {}", command(&name), name.name);
+        let add = async {
+            check_name(&name)?;
+            self.write_stored(&cluster, name, Some(&checked.await?), |_| true).await
+        };
+        let result = add.await;
+        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        result
+    }
+
+    /// Removes a destination, and records that in the audit log.
+    pub(super) async fn remove_destination(
+        &self,
+        asker: &Asker,
+        name: StoredName,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("{} rm {}", command(&name), name.name);
+        let asked = name.clone();
+        let exists = move |core: &Core| match core.state().stored_info(&asked) {
+            Some(_) => Ok(()),
+            None => Err(unknown(core.state(), &asked)),
+        };
+        let remove = async {
+            cluster.core.look(exists).await??;
+            self.write_stored::<()>(&cluster, name, None, |_| true).await
+        };
+        let result = remove.await;
+        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        result
+    }
+
+    /// Returns a function that finds the failures of a destination on all hosts that respond.
+    pub(super) async fn delivery_failures(
+        &self,
+        cluster: &Cluster<E>,
+    ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<E>, ApiError> {
+        let here = async { Ok(cluster.failures.all()) };
+        let read = |answer| match answer {
+            Answer::Failures(failures) => Some(failures),
+            _ => None,
+        };
+        // Hosts that do not respond deliver nothing, which `muster nodes` shows.
+        let (hosts, _) = self.ask_all(cluster, here, &Request::Failures, ASK, read).await?;
+        Ok(move |name: &StoredName| {
+            let of_hosts = hosts.iter().filter_map(|(host, failures)| {
+                let (_, reason) = failures.iter().find(|(one, _)| one == name)?;
+                Some(DeliveryFailure { host: host.clone(), reason: reason.clone() })
+            });
+            of_hosts.collect()
+        })
+    }
+}
+
+fn command(name: &StoredName) -> &'static str {
+    name.kind.command().trim_start_matches("muster ")
+}
+
+/// Rejects operators, for settings that would give them root on every host.
+pub(super) fn check_local(asker: &Asker, what: &str) -> Result<(), ApiError> {
+    crate::api::Access::Here.judge(asker).map_err(|error| ApiError {
+        message: format!("{what} can only be chosen on a host of the cluster"),
+        ..error
+    })
+}

@@ -1,0 +1,207 @@
+//! Connections to servers that users have chosen for alerts and logs. Error messages contain no credentials.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use data_encoding::BASE64;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::{Request, StatusCode};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use percent_encoding::percent_decode_str;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, RootCertStore};
+use rustls_platform_verifier::BuilderVerifierExt;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use url::{Host, Url};
+
+use crate::telemetry::chain;
+
+/// Timeout for one delivery.
+pub(super) const DELIVERY: Duration = Duration::from_secs(15);
+/// Maximum size of a response that is read, in bytes.
+const RESPONSE_MAX: usize = 64 << 10;
+/// Number of characters of a response in an error message.
+const RESPONSE_SHOWN: usize = 200;
+
+/// Why a delivery failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SendError {
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Failed(String),
+    /// The server will never accept this content.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl SendError {
+    /// Describes an error with its causes.
+    pub(super) fn of(error: impl std::error::Error + 'static) -> Self {
+        Self::Failed(chain(&error))
+    }
+}
+
+/// Runs a delivery with its timeout.
+pub(super) async fn bounded(
+    delivery: impl Future<Output = Result<(), SendError>>,
+) -> Result<(), SendError> {
+    let late = |_| SendError::Failed(format!("no response within {} s", DELIVERY.as_secs()));
+    tokio::time::timeout(DELIVERY, delivery).await.map_err(late)?
+}
+
+/// Parses the URL of a server.
+///
+/// # Errors
+///
+/// A message for users, if it is invalid or has none of the `schemes`.
+pub(super) fn parse(text: &str, schemes: &[&str]) -> Result<Url, String> {
+    let url = Url::parse(text).ok().filter(|url| schemes.contains(&url.scheme()));
+    url.filter(|url| url.host_str().is_some_and(|host| !host.is_empty())).ok_or_else(|| {
+        let starts: Vec<String> = schemes.iter().map(|scheme| format!("`{scheme}://`")).collect();
+        format!("invalid URL: it must begin with {} and a host name", starts.join(" or "))
+    })
+}
+
+/// Returns the scheme, host and port of a URL. Everything else may be secret.
+pub(super) fn server(text: &str) -> String {
+    let Ok(url) = Url::parse(text) else { return String::new() };
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{}{port}", url.scheme(), url.host_str().unwrap_or_default())
+}
+
+/// Returns the host of a URL, without the brackets of IPv6 addresses.
+pub(super) fn host(url: &Url) -> String {
+    match url.host() {
+        Some(Host::Ipv6(address)) => address.to_string(),
+        Some(_) | None => url.host_str().unwrap_or_default().to_owned(),
+    }
+}
+
+/// Returns the user name and the password in a URL.
+pub(super) fn credentials(url: &Url) -> Option<(String, String)> {
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let (user, password) = (url.username(), url.password().unwrap_or_default());
+    (!user.is_empty() || !password.is_empty()).then(|| (decode(user), decode(password)))
+}
+
+/// Returns settings for TLS that trust the certificates of the system, or none if TLS is not used.
+fn tls(is_used: bool) -> Result<ClientConfig, SendError> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider);
+    let builder = builder.with_safe_default_protocol_versions().map_err(SendError::of)?;
+    let builder = match is_used {
+        true => builder.with_platform_verifier().map_err(SendError::of)?,
+        false => builder.with_root_certificates(RootCertStore::empty()),
+    };
+    Ok(builder.with_no_client_auth())
+}
+
+/// Starts TLS on a connection to `host`.
+pub(super) async fn secure(
+    host: String,
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, SendError> {
+    let name = ServerName::try_from(host).map_err(SendError::of)?;
+    TlsConnector::from(Arc::new(tls(true)?)).connect(name, stream).await.map_err(SendError::of)
+}
+
+/// Sends requests to one URL, with its credentials as basic authentication.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    url: Url,
+}
+
+impl Endpoint {
+    /// Does not connect yet.
+    pub(super) fn new(url: Url) -> Result<Self, SendError> {
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(url.scheme() == "https")?);
+        let connector = connector.https_or_http().enable_http1().build();
+        Ok(Self { client: Client::builder(TokioExecutor::new()).build(connector), url })
+    }
+
+    /// Sends a body. Follows no redirects, which could pass the credentials to others.
+    pub(super) async fn post(
+        &self,
+        content_type: &str,
+        headers: &[(&str, &str)],
+        body: String,
+    ) -> Result<(), SendError> {
+        let address = &self.url[url::Position::BeforeHost..url::Position::AfterQuery];
+        let mut request = Request::post(format!("{}://{address}", self.url.scheme()))
+            .header(CONTENT_TYPE, content_type)
+            .header(USER_AGENT, concat!("muster/", env!("CARGO_PKG_VERSION")));
+        if let Some((user, password)) = credentials(&self.url) {
+            let login = BASE64.encode(format!("{user}:{password}").as_bytes());
+            request = request.header(AUTHORIZATION, format!("Basic {login}"));
+        }
+        let request = headers.iter().fold(request, |all, (name, value)| all.header(*name, *value));
+        let request = request.body(Full::from(body)).map_err(SendError::of)?;
+        let response = self.client.request(request).await.map_err(SendError::of)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_MAX).collect().await;
+        if status.is_success() {
+            return Ok(());
+        }
+        let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+        Err(refusal(status, &String::from_utf8_lossy(&body), self.url.path()))
+    }
+}
+
+/// Describes an error response. Servers often repeat the `path`, which may be a token.
+fn refusal(status: StatusCode, body: &str, path: &str) -> SendError {
+    let line = body.lines().next().filter(|line| !line.starts_with('<')).unwrap_or_default();
+    let line = if path.len() > 1 { line.replace(path, "/…") } else { line.to_owned() };
+    let line: String = line.trim().chars().take(RESPONSE_SHOWN).collect();
+    let colon = if line.is_empty() { "" } else { ": " };
+    let message = format!("the server responded with {status}{colon}{line}");
+    match status {
+        StatusCode::BAD_REQUEST
+        | StatusCode::PAYLOAD_TOO_LARGE
+        | StatusCode::UNPROCESSABLE_ENTITY => SendError::Rejected(message),
+        _ => SendError::Failed(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_server_of_a_url_is_shown() {
+        assert_eq!(server("https://me:word@chat.example/hooks/1?key=2"), "https://chat.example");
+        assert_eq!(server("smtp://me%40example.org:word@[::1]:2525"), "smtp://[::1]:2525");
+    }
+
+    #[test]
+    fn credentials_are_decoded() {
+        let of = |text| credentials(&Url::parse(text).unwrap());
+        assert_eq!(
+            of("smtp://me%40example.org:a%2Fb@mail"),
+            Some(("me@example.org".into(), "a/b".into()))
+        );
+        assert_eq!(of("https://:token@ntfy.example/topic"), Some((String::new(), "token".into())));
+        assert_eq!(of("https://ntfy.example/topic"), None);
+    }
+
+    #[test]
+    fn a_url_needs_a_known_scheme_and_a_host() {
+        for wrong in ["", "chat.example/hook", "ftp://chat.example", "syslog://", "syslog:x"] {
+            let error = parse(wrong, &["https", "syslog"]).unwrap_err();
+            assert!(error.ends_with("`https://` or `syslog://` and a host name"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_does_not_repeat_the_path() {
+        let error = refusal(StatusCode::NOT_FOUND, "no route /hooks/token\nmore", "/hooks/token");
+        assert_eq!(error.to_string(), "the server responded with 404 Not Found: no route /…");
+    }
+}

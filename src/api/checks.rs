@@ -1,0 +1,75 @@
+//! API for checks of all hosts, used by `muster doctor`.
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+
+use super::ApiError;
+use super::access::Asker;
+
+/// Checks of the machines in a cluster.
+#[async_trait]
+pub trait Checks: Send + Sync + 'static {
+    /// Lets every live host check itself.
+    async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError>;
+    /// Lets every live host repair what is [`Finding::fixable`]. Returns the result of each repair.
+    async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError>;
+}
+
+/// Result of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// As it should be.
+    Ok,
+    /// It works, and may fail or surprise.
+    Warning,
+    /// It does not work.
+    Problem,
+}
+
+/// What a check found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// Name of the check.
+    pub check: String,
+    /// Its result.
+    pub verdict: Verdict,
+    /// What was found.
+    pub found: String,
+    /// What to do about it.
+    pub remedy: Option<String>,
+    /// Name of the host that has checked itself; `None` for findings about the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Whether `muster doctor --fix` repairs it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fixable: bool,
+}
+
+impl Finding {
+    pub(crate) fn ok(check: &str, found: impl Into<String>) -> Self {
+        let (check, found) = (check.to_owned(), found.into());
+        Self { check, verdict: Verdict::Ok, found, remedy: None, host: None, fixable: false }
+    }
+
+    pub(crate) fn warning(
+        check: &str,
+        found: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self { verdict: Verdict::Warning, remedy: Some(remedy.into()), ..Self::ok(check, found) }
+    }
+
+    pub(crate) fn problem(
+        check: &str,
+        found: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self { verdict: Verdict::Problem, ..Self::warning(check, found, remedy) }
+    }
+
+    /// Attributes it to a host.
+    pub(crate) fn on(self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self }
+    }
+}

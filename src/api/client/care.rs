@@ -1,0 +1,89 @@
+//! Alerts, forwarded logs, and checks of all hosts.
+
+use super::{Client, ClientError, WORK};
+use crate::api::{
+    AddChannel, AddLogSink, AlertsView, ChannelTested, Finding, LogSinkView, Named, StoredChanged,
+};
+
+impl Client {
+    /// [`crate::api::Alerts::alerts`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn alerts(&self) -> Result<AlertsView, ClientError> {
+        self.get("/v1/alerts", WORK).await
+    }
+
+    /// [`crate::api::Alerts::add_channel`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn add_channel(&self, request: &AddChannel) -> Result<StoredChanged, ClientError> {
+        self.post("/v1/alerts/channels/add", request, WORK).await
+    }
+
+    /// [`crate::api::Alerts::remove_channel`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn remove_channel(&self, request: &Named) -> Result<StoredChanged, ClientError> {
+        self.post("/v1/alerts/channels/remove", request, WORK).await
+    }
+
+    /// [`crate::api::Alerts::test_channel`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn test_channel(&self, request: &Named) -> Result<ChannelTested, ClientError> {
+        self.post("/v1/alerts/channels/test", request, WORK).await
+    }
+
+    /// [`crate::api::LogSinks::log_sinks`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn log_sinks(&self) -> Result<Vec<LogSinkView>, ClientError> {
+        self.get("/v1/logs/sinks", WORK).await
+    }
+
+    /// [`crate::api::LogSinks::add_log_sink`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn add_log_sink(&self, request: &AddLogSink) -> Result<StoredChanged, ClientError> {
+        self.post("/v1/logs/sinks/add", request, WORK).await
+    }
+
+    /// [`crate::api::LogSinks::remove_log_sink`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn remove_log_sink(&self, request: &Named) -> Result<StoredChanged, ClientError> {
+        self.post("/v1/logs/sinks/remove", request, WORK).await
+    }
+
+    /// [`crate::api::Checks::check_hosts`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn check_hosts(&self) -> Result<Vec<Finding>, ClientError> {
+        self.get("/v1/doctor", WORK).await
+    }
+
+    /// [`crate::api::Checks::fix_hosts`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn fix_hosts(&self) -> Result<Vec<Finding>, ClientError> {
+        self.post("/v1/doctor/fix", &(), WORK).await
+    }
+}

@@ -1,0 +1,61 @@
+//! Alerts, log sinks and checks of the fake agent. Tests of channels and sinks use real agents.
+
+use async_trait::async_trait;
+
+use super::FakeBackend;
+use crate::api::{
+    AddChannel, AddLogSink, Alerts, AlertsView, ApiError, Asker, ChannelTested, Checks, Finding,
+    LogSinkView, LogSinks, StoredChanged, Verdict,
+};
+
+fn unsupported<T>() -> Result<T, ApiError> {
+    Err(ApiError::user("the fake agent sends nothing"))
+}
+
+#[async_trait]
+impl Alerts for FakeBackend {
+    async fn alerts(&self) -> Result<AlertsView, ApiError> {
+        Ok(AlertsView::default())
+    }
+
+    async fn add_channel(&self, _: &Asker, _: AddChannel) -> Result<StoredChanged, ApiError> {
+        unsupported()
+    }
+
+    async fn remove_channel(&self, _: &Asker, _: &str) -> Result<StoredChanged, ApiError> {
+        unsupported()
+    }
+
+    async fn test_channel(&self, _: &str) -> Result<ChannelTested, ApiError> {
+        unsupported()
+    }
+}
+
+#[async_trait]
+impl LogSinks for FakeBackend {
+    async fn log_sinks(&self) -> Result<Vec<LogSinkView>, ApiError> {
+        Ok(Vec::new())
+    }
+
+    async fn add_log_sink(&self, _: &Asker, _: AddLogSink) -> Result<StoredChanged, ApiError> {
+        unsupported()
+    }
+
+    async fn remove_log_sink(&self, _: &Asker, _: &str) -> Result<StoredChanged, ApiError> {
+        unsupported()
+    }
+}
+
+#[async_trait]
+impl Checks for FakeBackend {
+    async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
+        Ok(self.ready()?.findings.clone())
+    }
+
+    async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError> {
+        let mut state = self.ready()?;
+        state.askers.push(asker.clone());
+        let fixed = state.findings.extract_if(.., |finding| finding.fixable);
+        Ok(fixed.map(|one| Finding { verdict: Verdict::Ok, remedy: None, ..one }).collect())
+    }
+}

@@ -1,0 +1,26 @@
+//! Shared functions of `muster notify` and `muster log-sink`.
+
+use super::errors::CliError;
+use super::{Context, terminal};
+use crate::api::DeliveryFailure;
+
+/// Returns a URL from the command line. For `-`, reads it from standard input, which keeps passwords out of the shell's
+/// history.
+///
+/// # Errors
+///
+/// If standard input cannot be read.
+pub(super) async fn url(argument: String, context: &Context) -> Result<String, CliError> {
+    match argument.as_str() {
+        "-" if terminal::can_ask() => terminal::ask(&context.printer, "URL: ", true).await,
+        "-" => terminal::secret_from_input("URL"),
+        _ => Ok(argument),
+    }
+}
+
+/// Warns about hosts that cannot send to a channel or sink.
+pub(super) fn warn(name: &str, failures: &[DeliveryFailure], context: &Context) {
+    for DeliveryFailure { host, reason } in failures {
+        context.printer.warn(&format!("`{host}` cannot send to `{name}`: {reason}"));
+    }
+}

@@ -1,0 +1,27 @@
+//! Destinations for the output of containers.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{AppName, WallSeconds};
+
+/// A destination to which every host forwards the output of its containers.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogSink {
+    /// Its URL, which may contain credentials.
+    pub url: String,
+    /// Only output of these apps; empty means all.
+    #[serde(default)]
+    pub apps: BTreeSet<AppName>,
+    /// When it was added. Earlier output is not forwarded.
+    pub since: WallSeconds,
+}
+
+impl fmt::Debug for LogSink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep credentials out of logs.
+        f.debug_struct("LogSink").field("apps", &self.apps).finish_non_exhaustive()
+    }
+}

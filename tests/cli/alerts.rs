@@ -1,0 +1,119 @@
+//! `muster notify`, with real agents and a fake engine.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use crate::harness::{inside, wait_until};
+use crate::people::{Host, laptop, refused, well};
+use crate::receivers::Receiver;
+
+const TEST: &str = "this is a test";
+
+#[test]
+fn each_type_of_channel_gets_a_test_message() {
+    inside("alerts::each_type_of_channel_gets_a_test_message", || {
+        let host = Host::new();
+        well(&host.run("init --name one"));
+        let (web, mail) = (Receiver::http(), Receiver::smtp());
+        let at = format!("127.0.0.1:{}", web.port);
+        well(&host.run(&format!("notify add chat --webhook http://{at}/hooks/secret")));
+        well(&host.run(&format!("notify add phone --ntfy http://:token@{at}/topic --after 5m")));
+        let [hook, ntfy] = &web.messages()[..] else { panic!("{:?}", web.messages()) };
+        assert!(
+            hook.starts_with("POST /hooks/secret ") && hook.contains(r#""kind":"test""#),
+            "{hook}"
+        );
+        for part in ["POST /topic ", "authorization: Basic OnRva2Vu", "title: muster: this is"] {
+            assert!(ntfy.contains(part), "{part}: {ntfy}");
+        }
+
+        let email = "notify add mail --email a@example.org --email b@example.org --smtp";
+        let plain = format!("127.0.0.1:{}", mail.port);
+        refused(&host.run(&format!("{email} smtp://{plain}")), 1, "STARTTLS");
+        well(&host.run(&format!("{email} smtp+plain://{plain}")));
+        for part in
+            ["MAIL FROM:<a@example.org>", "RCPT TO:<b@example.org>", "Subject: muster: this"]
+        {
+            assert_eq!(mail.count(part), 1, "{part}: {:?}", mail.messages());
+        }
+
+        let program = host.sandbox.project().join("tell");
+        host.sandbox.write("tell", "#!/bin/sh\ncat >>\"$0.json\"\n");
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+        let command = format!("notify add own --command {}", program.display());
+        well(&host.run(&command));
+        well(&host.run("notify test own"));
+        let received = fs::read_to_string(program.with_extension("json")).unwrap();
+        assert_eq!(received.lines().filter(|line| line.contains(TEST)).count(), 2);
+
+        let laptop = laptop();
+        well(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
+        refused(
+            &laptop.run(&format!("--context lab {command}")),
+            1,
+            "can only be chosen on a host",
+        );
+        let shown = ["notify ls", "notify ls --json", "audit"].map(|words| host.run(words).stdout);
+        assert!(shown[0].contains(&format!("ntfy      http://{at}")), "{}", shown[0]);
+        assert!(!shown.concat().contains("secret") && !shown.concat().contains("token@"));
+    });
+}
+
+#[test]
+fn a_channel_that_cannot_work_is_refused() {
+    inside("alerts::a_channel_that_cannot_work_is_refused", || {
+        let host = Host::new();
+        well(&host.run("init --name one"));
+        let web = Receiver::http();
+        web.refuse(Some(401));
+        let hook = format!("--webhook http://127.0.0.1:{}/", web.port);
+        for (options, words) in [
+            (hook.as_str(), "cannot send a test message: the server responded with 401"),
+            ("--webhook chat.example/hook", "it must begin with `https://` or `http://`"),
+            ("--ntfy http://127.0.0.1:1", "the URL has no topic"),
+            ("--email nobody --smtp smtp://127.0.0.1:1", "`nobody` is not an email address"),
+            ("--email a@example.org --smtp smtp+plain://a:b@127.0.0.1:1", "needs encryption"),
+            ("--command tell", "not an absolute path"),
+        ] {
+            let ended = host.run(&format!("notify add one {options}"));
+            assert!(ended.code == 1 && ended.stderr.contains(words), "{options}: {ended:?}");
+        }
+        refused(&host.run(&format!("notify add a/b {hook}")), 1, "not a valid name for a channel");
+        assert_eq!(host.run("notify ls -q").stdout, "");
+        well(&host.run(&format!("notify add chat {hook} --no-test")));
+        refused(&host.run("notify rm chats"), 1, "did you mean `chat`");
+        well(&host.run("notify rm chat"));
+        assert_eq!(host.run("notify ls -q").stdout, "");
+    });
+}
+
+/// Whichever host was sending, it is one of the two that fail.
+#[test]
+fn a_host_that_is_down_is_reported_once_and_so_is_its_return() {
+    inside("alerts::a_host_that_is_down_is_reported_once_and_so_is_its_return", || {
+        let hosts = [("one", Host::at(7400)), ("two", Host::at(7401))];
+        well(&hosts[0].1.run("init --name one --advertise 127.0.0.1:7400"));
+        let token = hosts[0].1.token("token create");
+        well(&hosts[1].1.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        let web = Receiver::http();
+        let add = format!("notify add chat --after 0 --webhook http://127.0.0.1:{}/", web.port);
+        well(&hosts[1].1.run(&add));
+        for (down, other) in [(&hosts[0], &hosts[1].1), (&hosts[1], &hosts[0].1)] {
+            let (name, host) = down;
+            let count = |status: &str| {
+                web.count(&format!(r#""status":"{status}","kind":"host_down","subject":"{name}""#))
+            };
+            web.refuse(Some(503));
+            host.stop();
+            wait_until("the warning", || other.run("notify ls").stderr.contains("with 503"));
+            web.refuse(None);
+            let problem = format!("host `{name}` is down");
+            wait_until("the alert", || other.run("notify ls").stdout.contains(&problem));
+            host.start();
+            let is_over = |host: &Host| !host.run("notify ls").stdout.contains(&problem);
+            wait_until("its end", || count("resolved") > 0 && is_over(host) && is_over(other));
+            assert_eq!((count("firing"), count("resolved")), (1, 1), "{:?}", web.messages());
+        }
+        assert!(web.n_refused() >= 2);
+    });
+}
