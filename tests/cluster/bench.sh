@@ -28,7 +28,7 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory config large bombs dns
                                 overlay services leaving plans export images adopt moves
-                                examples web visits deaths updates (all of these; the last takes a
+                                examples web visits install deaths updates (all of these; the last takes a
                                 quarter of an hour), soak (half an hour),
                 previous (beside an earlier version)
 environment:
@@ -414,11 +414,19 @@ prepare_lab() {
   if with_muster; then form_cluster 3 "$WORK" || fail "no cluster: $(tail -n 3 "$WORK"/h*.log)"; fi
 }
 
+# The machines with systemd and SSH are those of the tests.
+bench_install() {
+  with_muster || return 0
+  (cd "$REPOSITORY" && MUSTER_MEASURED=$MUSTER cargo test --workspace --locked --test cluster -- --ignored \
+    machines::from_three_machines) >"$WORK/install.log" 2>&1 || fail "no cluster: $(tail -n 20 "$WORK/install.log")"
+  figure "three machines, until an app answers" "$(sed -n 's/^install_seconds //p' "$WORK/install.log")" target 60 s
+}
+
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay services leaving plans export images adopt moves examples web visits deaths updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay services leaving plans export images adopt moves examples web visits install deaths updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|services|leaving|plans|export|images|adopt|moves|examples|web|visits|deaths|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|services|leaving|plans|export|images|adopt|moves|examples|web|visits|install|deaths|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

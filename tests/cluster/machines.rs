@@ -4,10 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Instant;
 
 use crate::cluster::{Cluster, MUSTER, SOON};
 use crate::faults::{PAGE, PORT};
-use crate::lab::{Ended, Visitors, wait_for};
+use crate::lab::{Ended, Visitors, say, wait_for};
 use crate::systemd;
 
 /// Takes Docker away from a host.
@@ -159,6 +160,21 @@ fn a_new_program_reaches_all_hosts_and_a_bad_one_is_taken_back() {
     let connections = cluster.exec("outside", &["sh", "-c", find]);
     assert!(connections.stdout.is_empty(), "all connections are closed");
     cluster.await_alive("h1", 2);
+}
+
+#[test]
+#[ignore = "a measurement: `make bench FIGURES=install` runs it"]
+fn from_three_machines_to_a_running_app() {
+    let program = std::env::var("MUSTER_MEASURED").expect("`make bench` names the program");
+    let Some(machines) = Machines::boot(3) else { return };
+    fs::copy(program, machines.home.join("muster")).expect("the program exists");
+    machines.cluster.load("h1", &["busybox:1"]);
+    let folder = machines.cluster.compose("page", PAGE);
+    let began = Instant::now();
+    machines.run("MUSTER host add --identity id H1 H2 H3").success();
+    machines.run(&format!("cd {} && MUSTER up", folder.display())).success();
+    assert!(machines.cluster.page("h3", PORT).is_some(), "the page answers");
+    say(&format!("install_seconds {:.1}", began.elapsed().as_secs_f64()));
 }
 
 #[test]
