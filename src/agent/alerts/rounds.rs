@@ -40,13 +40,15 @@ pub(super) fn message<E>(cluster: &Cluster<E>, notices: &[Notice]) -> Message {
     Message::new(cluster.identity.cluster(), &cluster.settings.name, notices)
 }
 
-/// Runs until the agent stops.
+/// Runs until the agent stops, or this host is removed from the cluster.
 pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     cluster.await_members().await;
     let mut sending = Sending::default();
     loop {
         tokio::time::sleep(ROUND).await;
-        if sending.round(&agent, &cluster).await.is_err() {
+        // To a host that was removed, all others seem to be down.
+        let is_removed = *cluster.removed.borrow();
+        if is_removed || sending.round(&agent, &cluster).await.is_err() {
             return;
         }
     }
