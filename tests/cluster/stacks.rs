@@ -4,7 +4,8 @@ use std::fs;
 
 use muster::api::AppSummary;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, LATER, MUSTER};
+use crate::lab::wait_for;
 
 const PROXY: &str = "services:
   proxy: { image: busybox:1, command: sleep 1h, stop_signal: SIGKILL }
@@ -58,4 +59,9 @@ fn a_folder_of_apps_is_applied_and_what_is_gone_is_removed() {
     let again = apply("--prune");
     assert!(again.stderr.contains("1 removed, 1 unchanged, 0 failed"), "{}", again.stderr);
     assert_eq!(running(), ["by-hand", "proxy"], "only what it has started is removed");
+
+    cluster.spawn_in("h1", "watch", &stacks, &[MUSTER, "apply", ".", "--watch"]);
+    wait_for("it watches", LATER, || cluster.output_of("h1", "watch").contains("watching"));
+    write("photos", PHOTOS);
+    wait_for("the new app runs", LATER, || running() == ["by-hand", "photos", "proxy"]);
 }
