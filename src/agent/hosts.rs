@@ -150,8 +150,7 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
     let (id, host) = find(&before, &change.host)?;
     let name = host.facts.name.clone();
     let Some(wanted) = changed(host, change) else {
-        let (leaving, stays) = (Vec::new(), Vec::new());
-        return Ok(HostPlan { host: name, changed: false, changes: Vec::new(), leaving, stays });
+        return Ok(HostPlan { host: name, ..HostPlan::default() });
     };
     let mut view = core.view();
     if let Some(host) = view.hosts.get_mut(id) {
@@ -169,8 +168,12 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
         fates.iter().map(|(replica, fate)| leave(&view, replica, fate, &name, &why)).collect();
     changes.extend(arrivals(core, &view));
     let leaving = fates.iter().filter(|(_, fate)| fate.leaves());
-    let leaving = leaving.map(|(replica, _)| replica.clone()).collect();
-    Ok(HostPlan { host: name, changed: true, changes, leaving, stays })
+    let leaving: Vec<ReplicaId> = leaving.map(|(replica, _)| replica.clone()).collect();
+    let has_own_data = |replica: &&ReplicaId| {
+        view.statuses().any(|(host, one)| host == id && one.own_data && one.replica == **replica)
+    };
+    let loses_data = leaving.iter().filter(has_own_data).cloned().collect();
+    Ok(HostPlan { host: name, changed: true, changes, leaving, stays, loses_data })
 }
 
 fn leave(

@@ -284,8 +284,7 @@ impl Backend for FakeBackend {
         let index = index_of(&change.host)?;
         let host = HOSTS[index].to_owned();
         if change.availability == Some(node(index).availability) {
-            let (leaving, stays) = (Vec::new(), Vec::new());
-            return Ok(HostPlan { host, changed: false, changes: Vec::new(), leaving, stays });
+            return Ok(HostPlan { host, ..HostPlan::default() });
         }
         let (leaving, stays) = leavers(&state, index);
         let change = |replica: &ReplicaId, action, to: usize, reason: &str| Change {
@@ -298,7 +297,7 @@ impl Backend for FakeBackend {
         let moves = leaving.iter().map(|one| change(one, Action::Move, index + 1, "drained"));
         let rest = stays.iter().map(|one| change(&one.replica, Action::Stay, index, &one.reason));
         let changes = moves.chain(rest).collect();
-        Ok(HostPlan { host, changed: true, changes, leaving, stays })
+        Ok(HostPlan { host, changed: true, changes, leaving, stays, loses_data: Vec::new() })
     }
 
     async fn change_host(

@@ -22,7 +22,7 @@ pub struct HostChange {
 }
 
 /// Effects of a [`HostChange`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct HostPlan {
     /// The host's name.
     pub host: String,
@@ -34,6 +34,9 @@ pub struct HostPlan {
     pub leaving: Vec<ReplicaId>,
     /// Replicas that cannot move.
     pub stays: Vec<Stays>,
+    /// Those of `leaving` whose volumes without a name are deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub loses_data: Vec<ReplicaId>,
 }
 
 /// A replica that cannot leave a host.

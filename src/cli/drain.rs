@@ -14,6 +14,17 @@ use crate::api::client::{Client, ClientError};
 use crate::api::{HostDetail, HostPlan, ReplicaView, Stays};
 use crate::model::{AppName, Availability, Phase, ReplicaId};
 
+/// Warns about data that is deleted when its replica leaves the host.
+pub(super) fn warn_of_lost_data(plan: &HostPlan, context: &Context) {
+    for replica in &plan.loses_data {
+        context.printer.warn(&format!(
+            "`{replica}` loses the data in its volumes without a name when it leaves `{}`; only \
+             named volumes are kept",
+            plan.host
+        ));
+    }
+}
+
 /// Result of a drain.
 #[derive(Debug, Serialize)]
 pub(super) struct Ended {

@@ -135,6 +135,7 @@ async fn apply(
     if with_volumes {
         volumes::add_moves(&mut plan);
     }
+    drain::warn_of_lost_data(&plan, context);
     if how.dry_run {
         return dry_run(&plan, words, context);
     }

@@ -345,6 +345,9 @@ fn data_in_volumes_without_a_name_outlives_its_container() {
     }
     muster(&["up", "--force-recreate"]);
     pages("one two two");
+    let drain = ["node", "drain", "--dry-run", &cluster.host_of("diary")];
+    let warning = cluster.muster("h1", &drain).stderr;
+    assert!(warning.contains("loses the data in its volumes without a name"), "{warning}");
     muster(&["rm", "-fs"]);
     muster(&["up"]);
     pages("two");

@@ -98,6 +98,7 @@ async fn leave(args: &RmArgs, host: &str, context: &Context) -> Result<(), CliEr
     };
     let plan = client.plan_host(&change).await?;
     say_changes(&plan.changes, context);
+    drain::warn_of_lost_data(&plan, context);
     if args.dry_run {
         context.printer.say(&format!("host `{}` would be removed; nothing was changed", plan.host));
         return Ok(());
