@@ -49,9 +49,9 @@ build() { # ARCHITECTURE…
     target=$(target_of "$architecture")
     rustup target add "$target" >/dev/null 2>&1 || true # Without rustup, the distribution provides targets.
     (cd "$REPOSITORY" && PATH=$OUT/tools/bin:$PATH VIRTUAL_ENV=$OUT/tools \
-      "$CARGO" zigbuild --release --locked --package muster --target "$target")
+      "$CARGO" zigbuild --profile dist --locked --package muster --target "$target")
     program=$OUT/muster-${target%%-*}
-    install -D "$REPOSITORY/target/$target/release/muster" "$program"
+    install -D "$REPOSITORY/target/$target/dist/muster" "$program"
     if "$program" version >/dev/null 2>&1; then native=$program; fi
   done
   [[ -n $native ]] || fail "the package needs a program that runs here: also build for this machine"
