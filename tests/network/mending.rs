@@ -194,7 +194,7 @@ fn a_machine_without_nft_or_a_tun_device_is_told_what_to_do() {
     let nft = ["/usr/sbin/nft", "/usr/bin/nft"].into_iter().filter(|file| is_program(file));
     let lacks = found(&lab, &nft.collect::<Vec<_>>(), "nftables");
     assert_eq!(lacks["verdict"], "problem");
-    assert!(lacks["remedy"].as_str().unwrap().contains("package `nftables`"), "{lacks}");
+    assert!(lacks["remedy"].as_str().unwrap().contains("install nftables`"), "{lacks}");
     let lacks = found(&lab, &["/dev/net"], "addresses");
     assert_eq!(lacks["verdict"], "problem");
     let (words, remedy) = (lacks["found"].as_str().unwrap(), lacks["remedy"].as_str().unwrap());
