@@ -169,10 +169,9 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
     changes.extend(arrivals(core, &view));
     let leaving = fates.iter().filter(|(_, fate)| fate.leaves());
     let leaving: Vec<ReplicaId> = leaving.map(|(replica, _)| replica.clone()).collect();
-    let has_own_data = |replica: &&ReplicaId| {
-        view.statuses().any(|(host, one)| host == id && one.own_data && one.replica == **replica)
-    };
-    let loses_data = leaving.iter().filter(has_own_data).cloned().collect();
+    let with_data = view.statuses().filter(|(host, status)| *host == id && status.own_data);
+    let with_data: Vec<&ReplicaId> = with_data.map(|(_, status)| &status.replica).collect();
+    let loses_data = leaving.iter().filter(|one| with_data.contains(one)).cloned().collect();
     Ok(HostPlan { host: name, changed: true, changes, leaving, stays, loses_data })
 }
 

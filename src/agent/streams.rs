@@ -68,11 +68,10 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
         query: LogsQuery,
     ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ApiError> {
-        let app = query.app.clone();
-        let look = cluster.core.look(move |core| views::revision(core.state(), &app).map(drop));
         // The output of removed containers outlives their app.
         if query.previous != Previous::Only {
-            look.await??;
+            let app = query.app.clone();
+            cluster.core.look(move |core| views::revision(core.state(), &app).map(drop)).await??;
         }
         let (lines, inbox) = mpsc::channel(logs::LINES);
         let mut local = logs::local(cluster, query.clone())?;

@@ -86,8 +86,8 @@ fn of_services(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
     };
     let of_service = |service: &ServiceView| {
         let ServiceView { service: name, ready, wanted, .. } = service;
-        let replicas = detail.replicas.iter().filter(|one| one.replica.service == *name);
-        let why = replicas.into_iter().find_map(trouble)?;
+        let mut replicas = detail.replicas.iter().filter(|one| one.replica.service == *name);
+        let why = replicas.find_map(trouble)?;
         let subject = format!("{}/{name}", detail.summary.app);
         let message = format!("service `{subject}` has {ready} of {wanted} replicas ready{why}");
         Some(alert(AlertKind::ServiceUnhealthy, &subject, &message))

@@ -24,10 +24,11 @@ pub(super) enum Freezer {
 
 impl Freezer {
     /// Finds the freezer of a container by its full id. Returns `None` if none of its processes is visible.
-    pub(super) fn of(container: &str) -> Option<Self> {
-        let processes = fs::read_dir("/proc").ok()?.flatten();
-        let mut groups =
-            processes.filter_map(|one| fs::read_to_string(one.path().join("cgroup")).ok());
+    /// Tries `pid` first, and scans all processes only if it is unknown or from another PID namespace.
+    pub(super) fn of(container: &str, pid: Option<i64>) -> Option<Self> {
+        let all = fs::read_dir("/proc").ok()?.flatten().map(|one| one.path());
+        let processes = pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).into_iter().chain(all);
+        let mut groups = processes.filter_map(|one| fs::read_to_string(one.join("cgroup")).ok());
         groups.find_map(|groups| Self::parse(&groups, container))
     }
 

@@ -46,7 +46,8 @@ async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
     let told = match timeout(BLOCKED, inspect(link, id)).await {
         Ok(told) => told,
         Err(_) => {
-            if let Some(freezer) = paused_id(link, id).await?.as_deref().and_then(Freezer::of) {
+            if let Some(freezer) = paused_id(link, id).await?.and_then(|id| Freezer::of(&id, None))
+            {
                 tracing::info!(container = id, "thawing a paused container that blocks Docker");
                 if let Err(error) = freezer.thaw() {
                     tracing::warn!(container = id, %error, "cannot thaw the container");
@@ -59,7 +60,7 @@ async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
     let state = told.state.unwrap_or_default();
     // Also after an earlier attempt that ended halfway: Docker cannot unpause a container that is not frozen.
     if state.paused == Some(true)
-        && let Some(freezer) = told.id.as_deref().and_then(Freezer::of)
+        && let Some(freezer) = told.id.and_then(|id| Freezer::of(&id, state.pid))
     {
         freezer.freeze().await.map_err(|error| EngineError::Refused {
             action: format!("freeze container `{id}`"),
