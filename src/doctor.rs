@@ -1,5 +1,5 @@
-//! Checks a machine as a host of muster, and says what is wrong with the remedy. Needs no agent: what only agents know
-//! comes in as types of the API. Only [`fix`] changes something.
+//! Checks whether a machine can be a muster host, and reports each problem with a remedy. Needs no agent: cluster
+//! data is passed in as API types. Only [`fix`] changes something.
 
 mod cluster;
 mod firewall;

@@ -1,6 +1,6 @@
 //! Alerts. [`crate::logic::alerts`] decides when they are sent.
 //!
-//! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` words it, and `send`
+//! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` formats it, and `send`
 //! delivers it. This file manages the channels.
 
 mod message;
@@ -109,7 +109,7 @@ pub(super) async fn send_test_here<E: Engine>(
     receiver: &Receiver,
 ) -> Result<(), ApiError> {
     let host = &cluster.settings.name;
-    let message = "this is a test: alerts of the cluster will arrive here".to_owned();
+    let message = "this is a test: cluster alerts will arrive here".to_owned();
     let alert = Alert { kind: AlertKind::Test, subject: host.clone(), message };
     let notice = Notice { alert, since: cluster.core.now().wall, is_resolved: false };
     let sent = send::send(receiver, &rounds::message(cluster, &[notice])).await;

@@ -13,7 +13,7 @@ use crate::docker::Engine;
 use crate::doctor::{self, Standing, Subject};
 use crate::model::StoredName;
 
-/// Timeout for another host. A Docker that hangs takes 20 s to find.
+/// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK: Duration = Duration::from_secs(45);
 
 #[async_trait]

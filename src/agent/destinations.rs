@@ -1,4 +1,4 @@
-//! What channels for alerts and sinks for logs have in common: how users add, list and remove them.
+//! Adds, lists and removes alert channels and log sinks.
 
 use serde::Serialize;
 

@@ -70,7 +70,7 @@ async fn send_test(target: Target, host: &str) -> Result<(), ApiError> {
         replica: ReplicaId { app: "muster".into(), service: "test".into(), index: 1 },
         host: host.to_owned(),
         stderr: false,
-        line: "this is a test: the output of containers will arrive here".to_owned(),
+        line: "this is a test: container logs will arrive here".to_owned(),
         container: None,
     };
     let entry = Entry { time: jiff::Timestamp::now(), line };

@@ -60,7 +60,7 @@ pub(super) fn local<E: Engine>(
     Ok(inbox)
 }
 
-/// Streams the lines of `apps` instead of the query's app; empty means all.
+/// Streams the logs of `apps`, or of all apps if it is empty. Ignores `query.app`.
 pub(super) fn of_apps<E: Engine>(
     cluster: &Cluster<E>,
     apps: BTreeSet<AppName>,

@@ -91,7 +91,7 @@ pub(super) fn credentials(url: &Url) -> Option<(String, String)> {
     (!user.is_empty() || !password.is_empty()).then(|| (decode(user), decode(password)))
 }
 
-/// Returns settings for TLS that trust the certificates of the system, or none if TLS is not used.
+/// Returns a TLS config with the system's root certificates, or with none if TLS is not used.
 fn tls(is_used: bool) -> Result<ClientConfig, SendError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider);

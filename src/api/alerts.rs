@@ -43,7 +43,7 @@ pub struct ChannelView {
     pub kind: String,
     /// The server, the recipients or the program.
     pub target: String,
-    /// How long a problem must last before it is sent, in seconds.
+    /// Delay before a problem is reported, in seconds.
     pub after_seconds: u64,
     /// Why the last attempt to send failed.
     pub failures: Vec<DeliveryFailure>,

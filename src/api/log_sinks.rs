@@ -10,7 +10,7 @@ use super::access::Asker;
 use super::{ApiError, DeliveryFailure, StoredChanged};
 use crate::model::AppName;
 
-/// Destinations for the output of containers.
+/// Destinations for container logs.
 #[async_trait]
 pub trait LogSinks: Send + Sync + 'static {
     /// Returns all sinks by name.

@@ -25,7 +25,7 @@ enum LogSinkCommand {
         /// Name of the sink
         name: String,
         /// `syslog+tcp://HOST`, `syslog+tls://HOST`, `syslog+udp://HOST`, `loki+http://HOST:3100`,
-        /// `loki+https://USER:PASSWORD@HOST` or `file:///PATH`; `-` reads it from standard input
+        /// `loki+https://USER:PASSWORD@HOST` or `file:///PATH`; use `-` to read the URL from standard input
         url: String,
         /// Only the output of this app; can be repeated
         #[arg(long = "app", value_name = "NAME")]

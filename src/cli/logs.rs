@@ -118,7 +118,7 @@ pub(super) async fn run(
         let mut output = Output::new(query, args.until, Prefixes::new(style), context);
         output.read().await?;
         if !output.has_printed {
-            context.printer.say(&format!("no such output of removed containers of app `{app}`"));
+            context.printer.say(&format!("no saved logs found for app `{app}`"));
         }
         return Ok(Outcome::Done);
     }

@@ -63,7 +63,7 @@ struct AddArgs {
     /// Run this program with JSON on its standard input; it must exist on every host
     #[arg(long, value_name = "PROGRAM", group = "receiver")]
     command: Option<String>,
-    /// How long a problem must last before it is sent
+    /// How long a problem must last before it is reported
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = args::duration)]
     after: Duration,
     /// Do not send a test message

@@ -118,7 +118,7 @@ pub(super) fn size() -> Option<TerminalSize> {
     (size.columns > 0 && size.rows > 0).then_some(size)
 }
 
-/// Reads a password or the like from standard input, which is not a terminal. `what` names it in errors.
+/// Reads a secret from piped standard input. `what` names it in errors.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! Evaluates what concerns the cluster as a whole: versions, certificates and backups. Pure.
+//! Cluster-wide checks: versions, certificates and backups. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 

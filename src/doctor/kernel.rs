@@ -1,4 +1,4 @@
-//! Limits of the kernel that many containers exhaust, and the settings that are safe to change.
+//! Kernel limits that busy hosts can exhaust, and the settings that are safe to change.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use crate::swarm::write_private;
 
 /// Where changed settings are stored for the next boot.
 const FILE: &str = "/etc/sysctl.d/90-muster.conf";
-/// Share of a limit from which it is reported, in percent.
+/// Warning threshold, in percent of a limit.
 const SCARCE: u64 = 75;
 
 /// A limit and its use.
@@ -28,7 +28,7 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    /// Returns a higher value if little is left: one of which at most half is used.
+    /// Returns a new limit of at least twice the usage, if usage has reached the threshold.
     fn raised(&self) -> Option<u64> {
         (self.used * 100 >= self.max.saturating_mul(SCARCE))
             .then(|| (self.used * 2).next_power_of_two())

@@ -87,7 +87,7 @@ fn a_channel_that_cannot_work_is_refused() {
     });
 }
 
-/// Whichever host was sending, it is one of the two that fail.
+/// Stops each host in turn, so the sending host fails too.
 #[test]
 fn a_host_that_is_down_is_reported_once_and_so_is_its_return() {
     inside("alerts::a_host_that_is_down_is_reported_once_and_so_is_its_return", || {

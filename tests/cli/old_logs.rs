@@ -9,7 +9,7 @@ use crate::harness::{check, inside, wait_until};
 use crate::people::{Host, laptop, refused, well};
 use crate::receivers::Receiver;
 
-/// Starts or updates an app with one container.
+/// Deploys or updates a single-container app.
 fn deploy(host: &Host, version: u32) {
     let file =
         format!("services:\n  web:\n    image: nginx:1.27\n    environment: [V={version}]\n");
@@ -18,7 +18,7 @@ fn deploy(host: &Host, version: u32) {
     well(&host.run("up"));
 }
 
-/// Lets the container write a line.
+/// Appends a line to the container's log.
 fn write(host: &Host, line: &str) {
     host.engine.with(|engine| {
         let id = engine.containers().unwrap().remove(0).id;
@@ -33,7 +33,7 @@ fn output_outlives_its_container_and_can_be_searched() {
         well(&host.run("init --name one"));
         let logs = |options: &str| host.run(&format!("logs --no-log-prefix {options}"));
         deploy(&host, 1);
-        check(&logs("--previous"), 0, "", "no such output of removed containers of app `shop`\n");
+        check(&logs("--previous"), 0, "", "no saved logs found for app `shop`\n");
         write(&host, "Error 1");
         deploy(&host, 2);
         write(&host, "error 2");

@@ -9,7 +9,7 @@ use std::thread;
 #[derive(Debug, Default)]
 struct State {
     messages: Vec<String>,
-    /// The status with which requests are refused.
+    /// If set, requests fail with this HTTP status.
     refusal: Option<u16>,
     n_refused: usize,
 }

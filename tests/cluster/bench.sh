@@ -414,7 +414,7 @@ prepare_lab() {
   if with_muster; then form_cluster 3 "$WORK" || fail "no cluster: $(tail -n 3 "$WORK"/h*.log)"; fi
 }
 
-# The machines with systemd and SSH are those of the tests.
+# Reuses the tests' machines with systemd and SSH.
 bench_install() {
   with_muster || return 0
   (cd "$REPOSITORY" && MUSTER_MEASURED=$MUSTER cargo test --workspace --locked --test cluster -- --ignored \

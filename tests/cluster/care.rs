@@ -8,7 +8,7 @@ use muster::api::{Finding, Verdict};
 use crate::cluster::{Cluster, LATER, SOON};
 use crate::lab::wait_for;
 
-/// Number of lines that each replica writes: more than Docker sends before the container is removed.
+/// Lines per replica: many, so that saving them can outlast the container.
 const LINES: usize = 50_000;
 
 /// One replica on each host, which is healthy until `/tmp/ill` exists.

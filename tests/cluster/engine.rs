@@ -77,8 +77,8 @@ fn a_real_docker_keeps_the_contract() {
     assert_eq!(lab.docker("h1", &["ps", "-aq"]), "", "checks leave nothing behind");
 }
 
-/// Health checks start commands at any moment. Docker 20.10 blocks forever if a pause freezes one during its start,
-/// which happens in about one of five attempts here.
+/// Health checks start commands at any moment. Docker 20.10 blocks forever if a pause freezes one during its start.
+/// This is a race, so the test pauses repeatedly.
 #[test]
 fn a_container_continues_after_a_pause_while_commands_start_in_it() {
     let Some(lab) = Lab::start(1) else { return };

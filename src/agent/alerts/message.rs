@@ -19,7 +19,7 @@ pub(super) struct Message {
     host: String,
     /// A summary.
     pub(super) title: String,
-    /// One line per alert. Slack, Mattermost and Google Chat show this field.
+    /// One line per alert. Slack and Mattermost show this field.
     pub(super) text: String,
     /// The same for Discord.
     content: String,

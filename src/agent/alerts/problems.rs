@@ -1,4 +1,4 @@
-//! Finds the problems of a cluster that need a person. Pure.
+//! Detects cluster problems that need attention. Pure.
 
 use crate::agent::views;
 use crate::agent::volume_backups;
@@ -8,10 +8,10 @@ use crate::model::{
     Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, RunState, Stage, WallSeconds,
 };
 
-/// Maximum length of a message in characters, as errors of the engine can be long.
+/// Maximum length of a message in characters; Docker errors can be long.
 const MESSAGE_MAX: usize = 300;
 
-/// Returns all problems except for those of certificates.
+/// Returns all problems except certificate problems.
 pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     let nodes = views::nodes(core);
     let mut all: Vec<Alert> = nodes.iter().flat_map(of_host).collect();
@@ -31,7 +31,7 @@ pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     all
 }
 
-/// Returns the problems of certificates.
+/// Returns certificate problems.
 pub(super) fn of_certificates(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
     all.sites.iter().filter_map(|site| {
         let message = format!("the certificate of `{}`: {}", site.host, site.problem.as_ref()?);
@@ -107,7 +107,7 @@ fn of_update(app: &AppName, service: &ServiceView) -> Option<Alert> {
     Some(alert(AlertKind::UpdateFailed, &subject, &message))
 }
 
-/// Reports jobs whose last run was scheduled and has failed. Whoever starts a run by hand sees its result.
+/// Reports jobs with a failed scheduled run and no success since. Ignores failed manual runs, which the user has seen.
 fn of_jobs(plan: &Plan) -> impl Iterator<Item = Alert> {
     plan.runs.iter().filter_map(|(job, runs)| {
         let mut newest_first = runs.runs.values().rev();
@@ -142,7 +142,7 @@ mod tests {
     use crate::api::fake::samples::{detail, replica, service};
     use crate::api::{RolloutView, VolumeBackupView};
 
-    /// Checks whether a service with one replica that is not ready causes an alert.
+    /// Checks the alert for a service whose only replica is not ready.
     #[track_caller]
     fn check(change: impl FnOnce(&mut ReplicaView), expected: Option<&str>) {
         let mut one = ReplicaView { ready: false, reason: None, ..replica("web", 1) };

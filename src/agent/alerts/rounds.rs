@@ -18,7 +18,7 @@ use crate::logic::alerts::{self, Notice, OpenAlerts, Tracker};
 use crate::logic::core::Core;
 use crate::model::{Channel, HostId, Moment, StoredKind, StoredName};
 
-/// Interval between looks.
+/// Polling interval.
 const ROUND: Duration = Duration::from_secs(2);
 
 type Channels = BTreeMap<String, Channel>;
@@ -58,9 +58,9 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
 #[derive(Debug, Default)]
 struct Sending {
     tracker: Tracker,
-    /// The open alerts, if the disk has rejected them. Without this, they would be sent again in every round.
+    /// Open alerts that could not be written to disk. Without this, they would be sent again in every round.
     unsaved: Option<OpenAlerts>,
-    /// Channels that have failed, with their settings at that time and the time of the next attempt.
+    /// Failed channels: the settings that failed, and when to retry.
     retries: BTreeMap<String, (Channel, Moment)>,
 }
 

@@ -67,7 +67,7 @@ pub(super) async fn send(receiver: &Receiver, message: &Message) -> Result<(), S
             Receiver::Email { smtp, from, to } => {
                 let email = email(from, to, &message.title, &message.text);
                 let email = email.map_err(SendError::Failed)?;
-                // The message of its error includes the causes.
+                // lettre's error messages already include their causes.
                 let failed =
                     |error: lettre::transport::smtp::Error| SendError::Failed(error.to_string());
                 let server = mail_server(&parse(smtp, SMTP)?).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! How far a sink has received the output of each container. Stored on disk, so that the next agent continues there.
+//! Forwarding position of a sink in each container's log. Stored on disk, so that a restarted agent can resume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

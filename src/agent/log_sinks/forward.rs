@@ -23,7 +23,7 @@ use crate::api::{LogLine, LogsQuery, Previous};
 use crate::docker::Engine;
 use crate::model::{LogSink, StoredKind, StoredName};
 
-/// Interval between looks for changed sinks.
+/// Polling interval for changes to sinks.
 const LOOK: Duration = Duration::from_secs(2);
 /// How long a line waits for others to be sent with it.
 const BATCH_WAIT: Duration = Duration::from_millis(500);

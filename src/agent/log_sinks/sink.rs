@@ -14,7 +14,7 @@ use super::formats::{self, Entry};
 use crate::agent::outbound::{self, Endpoint, SendError};
 use crate::api::client::Duplex;
 
-/// Schemes of servers.
+/// Supported URL schemes, besides `file`.
 const SCHEMES: &[&str] = &["syslog+tcp", "syslog+tls", "syslog+udp", "loki+http", "loki+https"];
 /// Default ports of syslog.
 const PORT: u16 = 514;
@@ -24,7 +24,7 @@ const PUSH: &str = "/loki/api/v1/push";
 /// Maximum size of a syslog message over UDP in bytes, which is rsyslog's default. Longer ones are truncated.
 const DATAGRAM_MAX: usize = 8096;
 
-/// What the URL of a sink stands for.
+/// A parsed sink URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Target {
     SyslogUdp(String, u16),

@@ -53,12 +53,12 @@ pub struct LogsQuery {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Previous {
-    /// Only that of existing containers.
+    /// Existing containers only.
     #[default]
     No,
     /// Both.
     Also,
-    /// Only that of removed containers.
+    /// Removed containers only.
     Only,
 }
 

@@ -1,4 +1,4 @@
-//! Decides which host sends alerts, and when a channel hears about a problem and about its end. Does not detect
+//! Decides which host sends alerts, and when a channel is notified of a problem or its resolution. Does not detect
 //! problems.
 //!
 //! The cluster stores which alerts were sent, so another host can take over without repeating them.
@@ -49,7 +49,7 @@ pub struct Tracker {
 struct Seen {
     alert: Alert,
     first: Now,
-    /// Since when it is absent; `None` while it lasts.
+    /// When it disappeared; `None` while it persists.
     absent: Option<Moment>,
 }
 
@@ -73,7 +73,7 @@ impl Tracker {
         }
     }
 
-    /// Returns what a channel has to be told.
+    /// Returns the pending notices for a channel.
     pub fn due(
         &self,
         now: Moment,

@@ -10,7 +10,7 @@ use super::{WallSeconds, sha256_hex};
 /// Number of hexadecimal digits in the id of an alert.
 const ID_LENGTH: usize = 24;
 
-/// A problem that needs a person.
+/// A problem that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
     /// Its type.
@@ -38,7 +38,7 @@ pub enum AlertKind {
     HostDown,
     /// A disk of a host is nearly full, or rejects writes.
     DiskFull,
-    /// A service has fewer ready replicas than it should.
+    /// A service has too few ready replicas.
     ServiceUnhealthy,
     /// An update was paused or rolled back.
     UpdateFailed,
@@ -68,7 +68,7 @@ impl AlertKind {
     }
 }
 
-/// An alert that was sent, and is not resolved in all channels yet. The cluster stores it under its id.
+/// An alert that is still firing in at least one channel. Stored in the cluster by id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenAlert {
     /// The alert as it was first sent.
@@ -76,7 +76,7 @@ pub struct OpenAlert {
     pub alert: Alert,
     /// When the problem was first seen.
     pub since: WallSeconds,
-    /// Names of the channels that have received it.
+    /// Channels that have been notified, by name.
     pub channels: BTreeSet<String>,
 }
 
@@ -85,7 +85,7 @@ pub struct OpenAlert {
 pub struct Channel {
     /// Who receives them.
     pub receiver: Receiver,
-    /// How long a problem must last before it is sent, in seconds.
+    /// Delay before a problem is reported, in seconds.
     pub after_seconds: u64,
 }
 

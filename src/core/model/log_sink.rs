@@ -1,4 +1,4 @@
-//! Destinations for the output of containers.
+//! Destinations for container logs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AppName, WallSeconds};
 
-/// A destination to which every host forwards the output of its containers.
+/// A destination for container logs. Each host forwards its own.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSink {
     /// Its URL, which may contain credentials.

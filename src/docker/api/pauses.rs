@@ -1,4 +1,4 @@
-//! Pauses containers and lets them continue.
+//! Pauses and unpauses containers.
 //!
 //! A pause can freeze a command that is just being started in the container, such as a health check. Docker 20.10 then
 //! waits for the command with a lock that it also needs to inspect and to unpause the container, so the container
@@ -16,8 +16,8 @@ use super::freezer::Freezer;
 use super::session::{ASK_LIMIT, Link, MAKE_LIMIT};
 use crate::EngineError;
 
-/// Time without a response about a paused container after which Docker counts as blocked. If it is only slow, the
-/// container runs for a moment, before the pause is reported or while it is being ended anyway.
+/// Docker counts as blocked if inspecting takes longer than this. A false alarm is harmless: the container runs
+/// briefly, either before the pause is confirmed or while it is being unpaused anyway.
 const BLOCKED: Duration = Duration::from_millis(500);
 
 /// Pauses or unpauses a container, given by name or id.
@@ -41,7 +41,7 @@ pub(super) async fn set(link: &Link, id: &str, paused: bool) -> Result<(), Engin
     Ok(())
 }
 
-/// Returns the state of a container once Docker responds about it, and the kernel agrees if it is paused.
+/// Inspects a container, unblocking Docker if needed. If it is paused, ensures that its cgroup is frozen.
 async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
     let told = match timeout(BLOCKED, inspect(link, id)).await {
         Ok(told) => told,
