@@ -46,6 +46,8 @@ def values(config, objects, report):
     reasons = "\n".join(row["reason"] for row in report)
     shown = "\n".join(texts(objects)) + "\n" + reasons
     shown += "\n" + shown.replace("$$", "$")
+    # The number of a replica becomes a variable.
+    shown += "\n" + shown.replace("$(MUSTER_TASK_SLOT)", "{{.Task.Slot}}")
     for path, value in leaves(config.get("services", {}), "services"):
         parts = path.split(".")
         above = {".".join(parts[:n]) for n in range(2, len(parts) + 1)}
