@@ -38,6 +38,8 @@ impl<'a> Planner<'a> {
         let completed = |a: &Assignment| {
             (a.done || phase(a) == Some(Phase::Completed)) && !self.runs_again(service, a)
         };
+        let is_current =
+            |a: &Assignment| self.targets.get(service).is_none_or(|to| to.spec_hash == a.spec_hash);
         let none = replicas().next().is_none();
         let failed = |a: &Assignment| phase(a) == Some(Phase::Failed);
         let ill = |a: &Assignment| status(a).is_some_and(|s| s.health == Health::Unhealthy);
@@ -51,7 +53,7 @@ impl<'a> Planner<'a> {
                 "is healthy",
             ),
             Condition::CompletedSuccessfully => {
-                (!none && replicas().all(completed), "has completed")
+                (!none && replicas().all(|a| completed(a) && is_current(a)), "has completed")
             }
         };
         let has_failed = !none && replicas().all(failed);
@@ -101,9 +103,17 @@ impl<'a> Planner<'a> {
         self.rollouts.get(service).is_some_and(|rollout| rollout.stage.is_moving())
     }
 
-    /// Returns the first dependency with `restart: true` that is being updated. The deployment waits for it, so that it
-    /// is only replaced once.
+    /// Returns the first dependency that the update of a deployment waits for: one that has to complete, such as a new
+    /// migration, or one with `restart: true` that is being updated, so that the deployment is only replaced once.
     pub(super) fn updated_before(&self, deployment: &Deployment) -> Option<Waiting> {
+        let mut completing = deployment.depends_on.clone();
+        completing.retain(|service, dependency| {
+            dependency.condition == Condition::CompletedSuccessfully
+                && self.targets.contains_key(service)
+        });
+        if let Some(waiting) = self.unmet(&completing, None) {
+            return Some(waiting);
+        }
         let mut followed =
             deployment.depends_on.iter().filter(|(_, dependency)| dependency.restart);
         let (service, _) = followed.find(|(service, _)| self.is_updating(service))?;

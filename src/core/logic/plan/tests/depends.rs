@@ -1,7 +1,7 @@
 //! Dependencies: conditions, restarts, and the order of removal.
 
 use super::*;
-use crate::model::{Health, ReplicaStatus};
+use crate::model::{Deployment, Health, Life, ReplicaStatus};
 
 /// `web` depends on `db` with `restart: true`; `db` has this image.
 fn followed(sequence: u64, db: &str, web: &str) -> Revision {
@@ -78,6 +78,31 @@ fn a_death_of_the_host_of_one_that_is_followed_replaces_nothing_else() {
     assert!(moved.clone().all(|a| a.host != host(3)), "{:?}", short(&last));
     let untouched = last.assignments.len() - moved.count();
     assert!(untouched >= 2, "{:?}", short(&last));
+}
+
+#[test]
+fn an_update_waits_until_a_new_migration_has_completed() {
+    let release = |n: u64| {
+        let mut web = deployment(&format!("web:{n}"), 1);
+        let condition = Condition::CompletedSuccessfully;
+        web.depends_on
+            .insert("db".into(), Dependency { condition, required: true, restart: false });
+        let migration = Deployment { life: Life::OneShot, ..deployment(&format!("db:{n}"), 1) };
+        revision(n, &[("db", migration), ("web", web)])
+    };
+    let mut cluster = Cluster::new(2);
+    let mut run = |n: u64, phase: Phase| {
+        cluster.submit(release(n));
+        for _ in 0..5 {
+            cluster.plan();
+            report(&mut cluster, |status| (status.phase, status.ready) = (phase, false));
+        }
+        generations(&cluster.current(), "web").into_iter().max()
+    };
+    assert_eq!(run(1, Phase::Completed), Some(1));
+    assert_eq!(run(2, Phase::Running), Some(1));
+    assert_eq!(run(2, Phase::Failed), Some(1));
+    assert_eq!(run(3, Phase::Completed), Some(2));
 }
 
 /// Reports the status of each replica, modified by `change` for `db`.
