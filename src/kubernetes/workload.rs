@@ -17,6 +17,8 @@ use muster_compose::project::{Service, UpdateConfig};
 /// Maximum seconds of an update, beyond the time that a pod must be ready. The default of the API.
 const DEADLINE_SECONDS: u64 = 600;
 
+const GANG: &str = "x-gang";
+
 /// Adds the workload of a pod, and the objects that depend on it.
 pub(super) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     let Some(leader) = own.first().copied() else { return };
@@ -67,6 +69,11 @@ pub(super) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     }
     for unit in own {
         note_restart(draft, unit, kind);
+    }
+    if leader.service.other.get(GANG).is_some_and(|gang| gang != false) {
+        let reason =
+            "pods start independently, and get no rank, world size or address of the first";
+        draft.lost(leader, GANG, reason, "use an Indexed Job or a JobSet, and set these variables");
     }
     if matches!(kind, Kind::Deployment | Kind::StatefulSet) {
         disruption(draft, leader, selector);

@@ -463,3 +463,11 @@ fn a_port_of_the_node_that_nobody_names_is_said() {
     let said: Vec<&str> = said.map(|note| note.reason.as_str()).collect();
     assert_eq!(said, ["port 80 is not opened on the node, as there is no `published` port"]);
 }
+
+#[test]
+fn a_gang_is_reported_as_not_carried_over() {
+    let deploy = json!({"mode": "replicated-job", "replicas": 2});
+    let train = json!({"image": "a", "x-gang": true, "deploy": deploy});
+    let (_, notes) = objects(&project(json!({"services": {"train": train}})));
+    assert!(notes.iter().any(|note| note.path == "services.train.x-gang"), "{notes:?}");
+}
