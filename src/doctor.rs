@@ -7,11 +7,13 @@ mod kernel;
 mod machine;
 mod network;
 mod peers;
+mod relays;
 
 pub use self::cluster::{judge_backups, judge_certificates, judge_versions};
 pub use self::machine::{Standing, Subject, examine, fix, space_of};
 pub use self::network::{judge_network, judge_resolver};
 pub use self::peers::{judge, judge_ingress, judge_stores};
+pub use self::relays::judge_routes;
 pub use crate::api::{Finding, Verdict};
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ impl<E: Engine> Backend for Agent<E> {
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
         let cluster = self.cluster()?;
         cluster.await_members().await;
-        cluster.core.look(views::nodes).await
+        self.nodes_with_routes(&cluster).await
     }
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {

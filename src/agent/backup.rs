@@ -82,12 +82,22 @@ async fn restore<E: Engine>(
         ApiError::user(format!("the pool {pool} is exhausted: every subnet is assigned to a host"))
             .hint("leave out a host that is gone for good with `--without HOST`")
     })?;
-    let advertise = advertise.unwrap_or_else(|| setup::own_address(agent, setup::ELSEWHERE));
+    let advertised = advertise.iter().map(ToString::to_string).collect();
+    let advertise = advertise.unwrap_or_else(|| setup::own_address(agent));
     let labels = if labels.is_empty() { contents.labels(&name) } else { labels };
     let (overlay, members) = (backup.overlay, founding.members);
     let former_subnets = Vec::new();
-    let settings =
-        Settings { name, advertise, pool, subnet, former_subnets, overlay, labels, members };
+    let settings = Settings {
+        name,
+        advertise,
+        advertised,
+        pool,
+        subnet,
+        former_subnets,
+        overlay,
+        labels,
+        members,
+    };
     let known = Known { records: founding.records, revisions: backup.revisions };
     setup::become_member(agent, identity, settings, known).await
 }

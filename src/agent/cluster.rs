@@ -19,6 +19,7 @@ use super::events::Events;
 use super::failures::Failures;
 use super::images::ImageFetcher;
 use super::images::cleanup::ManagedImages;
+use super::images::rate::RateLimit;
 use super::ingress::Ingress;
 use super::logs::archive::Archive;
 use super::measures::Measures;
@@ -31,6 +32,7 @@ use super::volumes::Mover;
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::core::Core;
+use crate::logic::location::Addresses;
 use crate::model::{HostId, Liveness, Overlay, PublishedPort, Subnets};
 use crate::network;
 use crate::overlay::Tunnels;
@@ -48,8 +50,11 @@ pub(super) const MEETING_LOOK: Duration = Duration::from_millis(20);
 pub(super) struct Settings {
     /// The host's name.
     pub(super) name: String,
-    /// Address for other agents.
+    /// Its address for other agents when it became a member.
     pub(super) advertise: SocketAddr,
+    /// Addresses and DNS names given with `--advertise`, each with a port.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) advertised: Vec<String>,
     /// The cluster's address pool.
     pub(super) pool: Ipv4Net,
     /// This host's subnet.
@@ -94,6 +99,8 @@ pub(super) struct Cluster<E> {
     pub(super) changes: Changes,
     /// Observes the engine.
     pub(super) observer: ObserverHandle,
+    /// Limits the rate at which images are sent to other hosts.
+    pub(super) image_uploads: RateLimit,
     /// Fetches images.
     pub(super) images: ImageFetcher,
     /// Images that muster pulled, copied or built on this host.
@@ -130,6 +137,8 @@ pub(super) struct Cluster<E> {
     pub(super) tries: Semaphore,
     /// Connections to other hosts.
     pub(super) transport: Transport,
+    /// What this host knows about its addresses.
+    pub(super) addresses: watch::Sender<Addresses>,
     /// The join tokens issued here.
     pub(super) tokens: Tokens,
     /// Tunnels to other hosts, or `None` with the direct overlay.
@@ -181,10 +190,13 @@ impl<E: Engine> Cluster<E> {
     ) -> Result<String, ApiError> {
         let (tokens, identity) = (self.tokens.clone(), self.transport.identity());
         let terms = Terms { now: self.core.now().wall, lifetime, uses };
-        let issuer = self.settings.advertise;
+        let main = self.core.look(|core| core.facts().address).await?;
+        let advertised = self.addresses.borrow().advertised.clone();
+        let others = advertised.into_iter().filter(|address| *address != main);
+        let issuer: Vec<SocketAddr> = std::iter::once(main).chain(others).collect();
         let issue = move || match purpose {
-            Purpose::Host => tokens.issue(&identity, vec![issuer], terms, &by),
-            Purpose::Operator(who) => tokens.invite(&identity, vec![issuer], terms, who, &by),
+            Purpose::Host => tokens.issue(&identity, issuer, terms, &by),
+            Purpose::Operator(who) => tokens.invite(&identity, issuer, terms, who, &by),
         };
         let token = tokio::task::spawn_blocking(issue).await;
         let token = token.map_err(|error| ApiError::cluster(error.to_string()))?;

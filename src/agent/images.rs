@@ -1,9 +1,10 @@
-//! Fetches images from another host that has them, or else from their registry. Each image is transferred once, however
+//! Fetches images from the nearest host that has them, or else from their registry. Each image is transferred once, however
 //! many replicas wait for it.
 
 mod admin;
 pub(super) mod cleanup;
 mod pulled;
+pub(super) mod rate;
 pub(super) mod registry;
 mod transfer;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
 use self::cleanup::ManagedImages;
+use self::rate::RateLimit;
 pub(super) use self::transfer::serve;
 use self::transfer::{Counter, Receiver, Source};
 use super::progress::Progress;
@@ -22,7 +24,7 @@ use crate::docker::Engine;
 use crate::logic::operation::Failure;
 use crate::model::{HostId, PullPolicy, RegistryLogin, normal_reference, platform_fits};
 use crate::supervisor::Supervisor;
-use crate::swarm::Transport;
+use crate::swarm::{Path, Route, Transport};
 
 /// Capacity of the request queue. Each starting replica sends one request.
 const QUEUE: usize = 256;
@@ -53,6 +55,8 @@ type Counters = Arc<Mutex<BTreeMap<String, Arc<Counter>>>>;
 pub(super) struct ImageFetcher {
     requests: mpsc::Sender<(ImageRequest, Reply)>,
     counters: Counters,
+    /// Limits the rate at which images are received from other hosts.
+    limit: RateLimit,
 }
 
 impl ImageFetcher {
@@ -61,6 +65,7 @@ impl ImageFetcher {
         engine: Arc<E>,
         transport: Transport,
         managed: Arc<ManagedImages>,
+        limit: RateLimit,
         supervisor: &Supervisor,
     ) -> Self {
         let (requests, inbox) = mpsc::channel(QUEUE);
@@ -70,12 +75,13 @@ impl ImageFetcher {
             engine,
             transport,
             managed,
+            limit: limit.clone(),
             supervisor: supervisor.clone(),
             platform,
             counters: Arc::clone(&counters),
         };
         supervisor.spawn_until_stop("images", worker.run(inbox));
-        Self { requests, counters }
+        Self { requests, counters, limit }
     }
 
     /// Returns once the image is on this host.
@@ -115,6 +121,7 @@ struct Worker<E> {
     engine: Arc<E>,
     transport: Transport,
     managed: Arc<ManagedImages>,
+    limit: RateLimit,
     supervisor: Supervisor,
     /// The engine's platform, once known.
     platform: Arc<OnceCell<String>>,
@@ -163,8 +170,14 @@ impl<E: Engine> Worker<E> {
         let (transport, platform) = (self.transport.clone(), Arc::clone(&self.platform));
         let (managed, counter) = (Arc::clone(&self.managed), Arc::<Counter>::default());
         lock(&self.counters).insert(request.reference.clone(), Arc::clone(&counter));
+        let limit = self.limit.clone();
         self.supervisor.spawn_until_stop("image", async move {
-            let tools = Tools { transport: &transport, managed: &managed, counter: &counter };
+            let tools = Tools {
+                transport: &transport,
+                managed: &managed,
+                counter: &counter,
+                limit: &limit,
+            };
             let result = obtain(&*engine, &tools, &platform, &request).await;
             // The receiver is only dropped when the agent stops.
             let _ = done.send((request.reference, result)).await;
@@ -177,11 +190,27 @@ struct Tools<'t> {
     transport: &'t Transport,
     managed: &'t Arc<ManagedImages>,
     counter: &'t Counter,
+    limit: &'t RateLimit,
+}
+
+/// Sorts hosts by their path: direct ones first, each kind by round-trip time.
+fn nearest_first<'s>(
+    sources: &'s [(HostId, SocketAddr)],
+    paths: &BTreeMap<HostId, Path>,
+) -> Vec<&'s (HostId, SocketAddr)> {
+    let mut sorted: Vec<_> = sources.iter().collect();
+    sorted.sort_by_key(|(host, _)| {
+        let path = paths.get(host).and_then(|path| Some((path.route.as_ref()?, path.round_trip?)));
+        path.map_or((true, Duration::MAX), |(route, time)| {
+            (matches!(route, Route::Relayed(_)), time)
+        })
+    });
+    sorted
 }
 
 async fn obtain<E: Engine>(
     engine: &E,
-    Tools { transport, managed, counter }: &Tools<'_>,
+    Tools { transport, managed, counter, limit }: &Tools<'_>,
     platform: &OnceCell<String>,
     request: &ImageRequest,
 ) -> Result<(), Failure> {
@@ -207,8 +236,8 @@ async fn obtain<E: Engine>(
     managed.note(&normal_reference(reference)).await;
     let (mut tried, mut no_room) = (String::new(), false);
     let receiver = Receiver { engine, platform, reference, counter };
-    for (host, address) in &request.sources {
-        match receiver.fetch(&Source { transport, host, address: *address }).await {
+    for (host, address) in nearest_first(&request.sources, &transport.paths().all()) {
+        match receiver.fetch(&Source { transport, host, address: *address, limit }).await {
             Ok(()) => return Ok(()),
             Err(failure) => {
                 let reason = failure.reason;
@@ -247,5 +276,28 @@ async fn obtain<E: Engine>(
             reason: format!("{}{tried}", failure.reason),
             no_room: no_room || failure.no_room,
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_nearest_host_with_a_direct_path_is_asked_first() {
+        let address = SocketAddr::from(([192, 0, 2, 1], 7400));
+        let path = |route, millis| {
+            let round_trip = Some(Duration::from_millis(millis));
+            Path { route, round_trip, distance: round_trip, seen: None }
+        };
+        let paths = BTreeMap::from([
+            ("down".into(), path(None, 1)),
+            ("relayed".into(), path(Some(Route::Relayed("far".into())), 5)),
+            ("far".into(), path(Some(Route::Direct(address)), 30)),
+            ("near".into(), path(Some(Route::Direct(address)), 2)),
+        ]);
+        let sources = ["down", "relayed", "far", "near"].map(|host| (host.into(), address));
+        let sorted = nearest_first(&sources, &paths).into_iter().map(|(host, _)| host.as_str());
+        assert_eq!(sorted.collect::<Vec<_>>(), ["near", "far", "relayed", "down"]);
     }
 }

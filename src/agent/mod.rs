@@ -17,7 +17,8 @@
 //!   restores the cluster.
 //! - Data: [`volumes`] moves volumes between hosts, [`volume_backups`] backs them up and restores them.
 //! - Web addresses: [`ingress`] serves them, [`certificates`] obtains their certificates.
-//! - Other hosts: [`rpc`] defines requests, [`ask`] sends them, [`inbox`] and [`answers`] handle them; [`peers`],
+//! - Other hosts: [`location`] keeps this one findable;
+//!   [`rpc`] defines requests, [`ask`] sends them, [`inbox`] and [`answers`] handle them; [`peers`],
 //!   [`paths`] and [`question`] test the network; [`streams`] merges logs and events, [`stats`] resource usage;
 //!   [`consoles`] connects terminals.
 //! - Autoscaling: [`scaling`] measures and [`numbers`] fetches metrics for rules, [`provider`] runs the program that
@@ -63,6 +64,7 @@ mod jobs;
 mod large_requests;
 mod ledger;
 mod life;
+mod location;
 mod log_sinks;
 mod logins;
 mod logs;

@@ -7,15 +7,17 @@ use futures_util::{StreamExt, stream};
 
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::peers::tunnel;
+use super::peers::{micros, routes, tunnel};
 use super::question;
 use super::rpc::{Answer, Request};
 use crate::api::{
-    ApiError, Found, HostPaths, NetworkReport, PathReport, ResolverReport, RoundTrips,
+    ApiError, Found, HostPaths, NetworkReport, PathReport, ResolverReport, RoundTrips, RouteReport,
+    RouterReport,
 };
 use crate::docker::Engine;
 use crate::logic::addresses::resolver_address;
 use crate::logic::core::Core;
+use crate::logic::location::Addresses;
 use crate::model::{HostId, Liveness};
 use crate::network::{self, Probed};
 use crate::overlay::Tunnels;
@@ -80,11 +82,15 @@ impl<E: Engine> Agent<E> {
         // The semaphore is never closed.
         let _turn = cluster.tries.acquire().await;
         let targets = cluster.core.look(targets).await?;
-        let paths = stream::iter(targets).map(|target| self.look_at_path(cluster, target));
+        let mut routes = routes(cluster).await?;
+        let paths = stream::iter(targets).map(move |target| {
+            let route = routes.remove(&target.host);
+            self.look_at_path(cluster, target, route)
+        });
         let paths = paths.buffer_unordered(AT_ONCE).collect::<Vec<_>>();
         let (mut paths, resolver) = tokio::join!(paths, self.look_at_resolver(cluster));
         paths.sort_by(|a, b| a.to.cmp(&b.to));
-        Ok(Found { paths, resolver })
+        Ok(Found { paths, resolver, router: router(&cluster.addresses.borrow()) })
     }
 
     /// Tests this host's DNS resolver.
@@ -92,7 +98,12 @@ impl<E: Engine> Agent<E> {
         question::report(resolver_address(cluster.settings.subnet)).await
     }
 
-    async fn look_at_path(&self, cluster: &Cluster<E>, target: Target) -> PathReport {
+    async fn look_at_path(
+        &self,
+        cluster: &Cluster<E>,
+        target: Target,
+        route: Option<RouteReport>,
+    ) -> PathReport {
         let from = resolver_address(cluster.settings.subnet);
         let to = target.pool_address;
         let probe = async { tokio::task::spawn_blocking(move || network::probe(from, to)).await };
@@ -113,6 +124,7 @@ impl<E: Engine> Agent<E> {
             packets_error: error.or(probed.unsent),
             mtu: probed.mtu,
             tunnel: state.map(tunnel),
+            route,
         }
     }
 
@@ -135,6 +147,16 @@ impl<E: Engine> Agent<E> {
         }
         (round_trips(QUESTIONS, &times), None)
     }
+}
+
+/// Describes the router that translates this host's packets, if there is one.
+fn router(addresses: &Addresses) -> Option<RouterReport> {
+    Some(RouterReport {
+        address: addresses.outside().next()?.ip(),
+        port: addresses.local.first().unwrap_or(&addresses.original).port(),
+        varying_ports: addresses.has_varying_ports(),
+        mapped: addresses.mapped,
+    })
 }
 
 /// Returns every known host without results.
@@ -165,7 +187,6 @@ fn targets(core: &Core) -> Vec<Target> {
 }
 
 fn round_trips(sent: u16, times: &[Duration]) -> RoundTrips {
-    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let n = u32::try_from(times.len()).unwrap_or(u32::MAX);
     RoundTrips {
         sent,

@@ -1,5 +1,6 @@
 //! Connectivity of this host to all others, for diagnostics.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::ask::ASK;
@@ -7,11 +8,13 @@ use super::clock::wall_millis;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Answer, Request};
-use crate::api::{ApiError, PeerReport, TunnelReport};
+use super::views;
+use crate::api::{ApiError, Node, PeerReport, RouteReport, TunnelReport};
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::HostId;
 use crate::overlay::{PeerState, Tunnels};
+use crate::swarm::{Path, Route};
 
 impl<E: Engine> Agent<E> {
     /// Contacts every other host in parallel.
@@ -27,6 +30,16 @@ impl<E: Engine> Agent<E> {
         }
         let asked = others.into_iter().map(|(id, report)| self.report(cluster, id, report));
         Ok(futures_util::future::join_all(asked).await)
+    }
+
+    /// Returns all hosts, each with the route to it.
+    pub(super) async fn nodes_with_routes(
+        &self,
+        cluster: &Cluster<E>,
+    ) -> Result<Vec<Node>, ApiError> {
+        let mut routes = routes(cluster).await?;
+        let nodes = cluster.core.look(views::nodes).await?.into_iter();
+        Ok(nodes.map(|node| Node { route: routes.remove(&node.id), ..node }).collect())
     }
 
     async fn report(
@@ -53,6 +66,32 @@ impl<E: Engine> Agent<E> {
     }
 }
 
+/// Returns how packets currently reach the other hosts.
+pub(super) async fn routes<E: Engine>(
+    cluster: &Cluster<E>,
+) -> Result<BTreeMap<HostId, RouteReport>, ApiError> {
+    let transport = cluster.transport.clone();
+    let routes = move |core: &Core| {
+        let view = core.view();
+        let report = |(host, path): (HostId, Path)| {
+            let (address, via) = match path.route? {
+                Route::Direct(address) => (Some(address), None),
+                Route::Relayed(relay) => (None, Some(view.host_name(&relay))),
+            };
+            let (sent, lost) = transport.sent_and_lost(&host).unwrap_or_default();
+            let round_trip_us = path.round_trip.map(micros);
+            Some((host, RouteReport { address, via, round_trip_us, sent, lost }))
+        };
+        transport.paths().all().into_iter().filter_map(report).collect()
+    };
+    cluster.core.look(routes).await
+}
+
+/// Converts a time for the API.
+pub(super) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
 /// Returns every other host, without results.
 fn others(core: &Core) -> Vec<(HostId, PeerReport)> {
     let view = core.view();
@@ -77,7 +116,6 @@ fn others(core: &Core) -> Vec<(HostId, PeerReport)> {
 pub(super) fn tunnel(state: &PeerState) -> TunnelReport {
     let counts = state.counts;
     let (sent, lost) = state.sent_and_lost;
-    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     TunnelReport {
         open: state.open,
         packet_max: state.packet_max as u64,

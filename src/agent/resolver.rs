@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::logic::addresses::resolver_address;
 use crate::logic::names::SEARCH_DOMAIN;
-use crate::model::{NameTable, Scope};
+use crate::model::{NameTable, Scope, ipv6_range};
 use crate::supervisor::Supervisor;
 
 /// TTL in seconds. Some resolvers mishandle 0.
@@ -157,6 +157,14 @@ fn zone(table: &NameTable, pool: Ipv4Net, own: Ipv4Addr) -> Zone {
     }
     builder.search(SEARCH_DOMAIN);
     builder.reverse(allowed(pool));
+    let range = ipv6_range(pool);
+    if let Ok(range) = Network::new(range.addr().into(), range.prefix_len()) {
+        builder.reverse(range);
+    }
+    let both = |address: &Ipv4Addr| {
+        let ipv6 = table.ipv6.get(address).copied().map(IpAddr::V6);
+        std::iter::once(IpAddr::V4(*address)).chain(ipv6)
+    };
     let view = ViewId::new(OWN_VIEW);
     builder.view(&view);
     builder.txt(&view, VERSION, env!("CARGO_PKG_VERSION"));
@@ -166,7 +174,7 @@ fn zone(table: &NameTable, pool: Ipv4Net, own: Ipv4Addr) -> Zone {
         builder.view(&view);
         builder.txt(&view, VERSION, env!("CARGO_PKG_VERSION"));
         for (name, addresses) in names {
-            builder.address(&view, name, addresses.iter().map(|address| IpAddr::V4(*address)));
+            builder.address(&view, name, addresses.iter().flat_map(both));
         }
         for (name, replicas) in table.listening.get(scope).into_iter().flatten() {
             for (replica, port) in replicas {
@@ -174,7 +182,9 @@ fn zone(table: &NameTable, pool: Ipv4Net, own: Ipv4Addr) -> Zone {
             }
         }
         for (address, name) in &table.reverse {
-            builder.ptr(&view, IpAddr::V4(*address), name);
+            for address in both(address) {
+                builder.ptr(&view, address, name);
+            }
         }
     }
     for (asker, servers) in &table.servers {

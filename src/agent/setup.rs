@@ -1,6 +1,6 @@
 //! Makes a host a member of a cluster through `init` or `join`, or when the agent of a member starts.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use super::admission::Welcome;
 use super::cluster::{Cluster, Settings};
 use super::handle::Agent;
 use super::ingress;
+use super::location::{self, advertised};
 use super::rpc::{decode, encode};
 use super::startup::{self, Member};
 use crate::api::{ApiError, InitRequest, JoinRequest};
@@ -25,10 +26,6 @@ use crate::swarm::{
     Token, TokenError, TransportError, WallClock,
 };
 use crate::telemetry::chain;
-
-/// An arbitrary external address for determining the default route. No packet is sent.
-pub(super) const ELSEWHERE: SocketAddr =
-    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 
 /// How long a removed host waits for the removal of its containers before it joins again.
 const LEAVE: Duration = Duration::from_secs(30);
@@ -46,12 +43,13 @@ pub(super) async fn init<E: Engine>(
     agent: &Agent<E>,
     request: InitRequest,
 ) -> Result<Arc<Cluster<E>>, ApiError> {
-    let InitRequest { name, advertise, pool, overlay, labels } = request;
+    let InitRequest { name, advertise, advertise_more, pool, overlay, labels } = request;
     let overlay = overlay.unwrap_or(Overlay::Quic);
     let pool = checked_pool(pool.unwrap_or_else(default_pool))?;
     let name = checked_name(name)?;
     preflight(pool, overlay)?;
-    let advertise = advertise.unwrap_or_else(|| own_address(agent, ELSEWHERE));
+    let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
+    let (advertise, advertised) = (given.main.unwrap_or_else(|| own_address(agent)), given.all);
     let now = WallClock::system().now();
     let identity = Identity::make(now).map_err(|error| cannot_keep(&error))?;
     let subnet = subnet_for(pool, identity.host(), &[].into()).ok_or_else(|| {
@@ -59,8 +57,17 @@ pub(super) async fn init<E: Engine>(
             .hint("use a /16 or larger, since each host needs a /20")
     })?;
     let (former_subnets, members) = (Vec::new(), Vec::new());
-    let settings =
-        Settings { name, advertise, pool, subnet, former_subnets, overlay, labels, members };
+    let settings = Settings {
+        name,
+        advertise,
+        advertised,
+        pool,
+        subnet,
+        former_subnets,
+        overlay,
+        labels,
+        members,
+    };
     become_member(agent, identity, settings, Known::default()).await
 }
 
@@ -69,17 +76,18 @@ pub(super) async fn join<E: Engine>(
     agent: &Agent<E>,
     request: JoinRequest,
 ) -> Result<Arc<Cluster<E>>, ApiError> {
-    let JoinRequest { token, name, advertise, labels } = request;
+    let JoinRequest { token, name, advertise, advertise_more, labels } = request;
     let token: Token = token
         .parse()
         .map_err(|error: TokenError| ApiError::user(chain(&error)).hint(error.hint()))?;
     let name = checked_name(name)?;
     // Check this while the token is still valid.
     network::preflight_of_any().map_err(unfit)?;
+    let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
     let ask = JoinAsk {
         name: Some(name.clone()),
         port: agent.config.listen.port(),
-        advertise,
+        advertise: given.main,
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let joined = crate::swarm::join(&token, ask).await.map_err(|error| {
@@ -98,12 +106,21 @@ pub(super) async fn join<E: Engine>(
             "{hint}the token was used up, so create a new one with `muster token create`"
         ))
     })?;
-    let advertise = joined.address;
+    let (advertise, advertised) = (joined.address, given.all);
     let issuer = (joined.issuer, joined.issuer_address);
     let members = std::iter::once(issuer).chain(members).collect();
     let former_subnets = Vec::new();
-    let settings =
-        Settings { name, advertise, pool, subnet, former_subnets, overlay, labels, members };
+    let settings = Settings {
+        name,
+        advertise,
+        advertised,
+        pool,
+        subnet,
+        former_subnets,
+        overlay,
+        labels,
+        members,
+    };
     become_member(agent, joined.identity, settings, Known::default()).await
 }
 
@@ -340,24 +357,10 @@ pub(super) fn checked_name(name: Option<String>) -> Result<String, ApiError> {
     Ok(name)
 }
 
-/// Returns the local address for connections to `there`, with the agent's port, or loopback if there is no route.
-pub(super) fn own_address<E: Engine>(agent: &Agent<E>, there: SocketAddr) -> SocketAddr {
+/// Returns the address of the default route with the agent's port, or loopback if there is no route.
+pub(super) fn own_address<E: Engine>(agent: &Agent<E>) -> SocketAddr {
     let listen = agent.config.listen;
-    if !listen.ip().is_unspecified() {
-        return listen;
-    }
-    let ask = || -> std::io::Result<IpAddr> {
-        let any: IpAddr = if there.is_ipv4() {
-            Ipv4Addr::UNSPECIFIED.into()
-        } else {
-            std::net::Ipv6Addr::UNSPECIFIED.into()
-        };
-        let socket = UdpSocket::bind((any, 0))?;
-        // Only queries the kernel's routing table; no packet is sent.
-        socket.connect(there)?;
-        Ok(socket.local_addr()?.ip())
-    };
-    SocketAddr::new(ask().unwrap_or(Ipv4Addr::LOCALHOST.into()), listen.port())
+    location::default_address(listen).unwrap_or((Ipv4Addr::LOCALHOST, listen.port()).into())
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use super::failures::Failures;
 use super::handle::Agent;
 use super::images::ImageFetcher;
 use super::images::cleanup::{self, ManagedImages};
+use super::images::rate::RateLimit;
 use super::inbox::Inbox;
 use super::ingress::Ingress;
 use super::logs::archive::Archive;
@@ -33,15 +34,15 @@ use super::standby::pauses::Pauses;
 use super::volume_backups::together::Together;
 use super::volumes::Mover;
 use super::{
-    alerts, authority, certificates, log_sinks, observer, paths, provider, removal, renewal,
-    renumber, resolver, scaling, standby, volume_backups,
+    alerts, authority, certificates, location, log_sinks, observer, paths, provider, removal,
+    renewal, renumber, resolver, scaling, standby, volume_backups,
 };
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event, Start};
 use crate::logic::membership::Timing;
 use crate::logic::quarantine;
-use crate::model::{HostFacts, HostId, NameTable, Overlay, stable_hash};
+use crate::model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
 use crate::network::{self, Applied};
 use crate::overlay;
 use crate::swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
@@ -87,7 +88,7 @@ pub(super) fn start<E: Engine>(
         .map_err(|error| ApiError::user(chain(&error)).hint_if(error.hint()))?;
     let known = settings.members.iter().chain(&saved.peers).map(|(host, _)| host.clone());
     transport.set_known(known.collect());
-    let mut facts = facts(&settings);
+    let mut facts = location::recall(&transport, &settings, &saved.records, facts(&settings));
     facts.authority = Some(identity.authority_id());
     facts.state_problems = saved.problems().into_iter().chain(agent.panics.problem()).collect();
     let clock = Clock::new();
@@ -107,6 +108,7 @@ pub(super) fn start<E: Engine>(
         Arc::clone(&agent.engine),
         transport.clone(),
         Arc::clone(&managed),
+        RateLimit::new(agent.config.image_rate),
         supervisor,
     );
     let mover = Arc::new(Mover::new(Arc::clone(&agent.engine), transport.clone()));
@@ -138,7 +140,7 @@ pub(super) fn start<E: Engine>(
     };
     let life = (agent.end.clone(), agent.panics.is_any());
     let core = driver::start(core, clock, store.clone(), events.reporter(), hands, life);
-    let (told, _) = watch::channel(facts);
+    let (told, _) = watch::channel(facts.clone());
     let eyes = Eyes {
         engine: Arc::clone(&agent.engine),
         transport: transport.clone(),
@@ -173,8 +175,12 @@ pub(super) fn start<E: Engine>(
     let port = tunnels.is_some().then(|| transport.local_address()).transpose();
     let port = port.map_err(|error| ApiError::user(chain(&error)))?;
     let held = Certificates::new(intents.clone());
-    let applied =
-        network::start(intents, adoptions.lent(), port.map(|address| address.port()), supervisor);
+    let applied = network::start(
+        intents.clone(),
+        adoptions.lent(),
+        port.map(|address| address.port()),
+        supervisor,
+    );
     let reporting = ingress.clone().report_problems(core.clone());
     supervisor.spawn_until_stop("ingress problems", reporting);
     supervisor.spawn_until_stop("in place", tell_applied(applied, ingress.clone(), core.clone()));
@@ -183,10 +189,12 @@ pub(super) fn start<E: Engine>(
         host: identity.host().clone(),
         identity,
         keys,
+        addresses: watch::channel(location::unchecked(&settings, &facts)).0,
         settings,
         changes: Changes::new(core.clone(), store.clone(), supervisor.clone()),
         core,
         observer,
+        image_uploads: RateLimit::new(agent.config.image_rate),
         images,
         managed,
         mover,
@@ -213,6 +221,7 @@ pub(super) fn start<E: Engine>(
         engine: Arc::clone(&agent.engine),
         started: Instant::now(),
     });
+    location::start(&cluster, &agent.config, intents, &facts);
     let inbox = Inbox { agent: agent.clone(), cluster: Arc::clone(&cluster), tunnel };
     supervisor.spawn_until_stop("incoming", inbox.run(incoming));
     supervisor.spawn_until_stop("provider", provider::serve(Arc::clone(&cluster), asks));
@@ -257,6 +266,7 @@ fn facts(settings: &Settings) -> HostFacts {
         labels: settings.labels.clone(),
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         sctp: network::has_sctp(),
+        ipv6: settings.overlay == Overlay::Quic && network::has_ipv6(),
         ..HostFacts::new(settings.name.clone(), settings.advertise, settings.subnet)
     }
 }
@@ -265,6 +275,12 @@ fn core_start(identity: &Identity, settings: &Settings, facts: HostFacts, saved:
     // Members may have moved since this host joined, so the last known address takes precedence.
     let mut peers: BTreeMap<HostId, SocketAddr> = settings.members.iter().cloned().collect();
     peers.extend(saved.peers);
+    for record in &saved.records {
+        let announced = record.fact().and_then(Fact::as_host).map(|facts| facts.address);
+        if let (Some(known), Some(announced)) = (peers.get_mut(&record.owner), announced) {
+            *known = announced;
+        }
+    }
     Start {
         me: identity.host().clone(),
         pool: settings.pool,

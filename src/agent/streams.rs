@@ -139,6 +139,7 @@ impl<E: Engine> Agent<E> {
         let engine = Arc::clone(&cluster.engine);
         match decode(header) {
             Ok(Header::Image { reference, by_layer }) => {
+                let send = cluster.image_uploads.apply(send);
                 supervisor.spawn_until_stop("image-out", async move {
                     images::serve(&*engine, (&reference, by_layer), send, receive).await;
                 });

@@ -3,6 +3,7 @@
 mod end;
 mod inventory;
 mod nodes;
+mod reach;
 mod replicas;
 mod rollouts;
 mod scalings;
@@ -76,7 +77,8 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     let settled = course == Course::Settled;
     let started = started(&view, revision, plan);
     let failed = failed(&view, revision, plan);
-    Ok(AppDetail { summary, replicas, services, settled, started, watched_ms, failed })
+    let warnings = plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default();
+    Ok(AppDetail { summary, replicas, services, settled, started, watched_ms, failed, warnings })
 }
 
 /// Returns every replica on a host, by host name.

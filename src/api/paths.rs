@@ -1,6 +1,6 @@
 //! API types for network paths between hosts, used by `muster doctor --network`.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +39,37 @@ pub struct Found {
     pub paths: Vec<PathReport>,
     /// Its resolver.
     pub resolver: ResolverReport,
+    /// The router that translates its packets; `None` if other hosts see its own address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub router: Option<RouterReport>,
+}
+
+/// A router with network address translation (NAT) in front of a host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouterReport {
+    /// Its address as other hosts see it.
+    pub address: IpAddr,
+    /// The UDP port of the agent behind it.
+    pub port: u16,
+    /// Whether it is known to use another port for each destination (symmetric NAT).
+    pub varying_ports: bool,
+    /// The port that it forwards at the agent's request.
+    pub mapped: Option<u16>,
+}
+
+/// How packets currently get from one host to another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteReport {
+    /// Where they are sent, if the path is direct.
+    pub address: Option<SocketAddr>,
+    /// Name of the host that relays them, if it is not.
+    pub via: Option<String>,
+    /// Shortest recent round-trip time in microseconds.
+    pub round_trip_us: Option<u64>,
+    /// Packets sent between the agents in the last minute or two.
+    pub sent: u64,
+    /// How many of them were lost.
+    pub lost: u64,
 }
 
 /// The path from one host to another.
@@ -61,6 +92,9 @@ pub struct PathReport {
     /// The tunnel used; `None` with the direct overlay.
     #[serde(default)]
     pub tunnel: Option<TunnelReport>,
+    /// Whether the path is direct or relayed; `None` if there is none, with the direct overlay, and for older agents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<RouteReport>,
 }
 
 /// Number of packets and their round-trip times.

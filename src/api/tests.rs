@@ -96,6 +96,7 @@ async fn every_call_comes_through() {
         name: None,
         advertise: None,
         labels: BTreeMap::new(),
+        advertise_more: Vec::new(),
     };
     assert!(client.join(&join).await.unwrap().cluster.is_some());
     running.backend.state().in_cluster = false;
@@ -105,6 +106,7 @@ async fn every_call_comes_through() {
         pool: None,
         overlay: None,
         labels: BTreeMap::new(),
+        advertise_more: Vec::new(),
     };
     assert!(client.init(&init).await.unwrap().cluster.is_some());
 }

@@ -85,6 +85,9 @@ pub struct InitRequest {
     pub name: Option<String>,
     /// Address for other agents; `None` uses the address of the default route, or else loopback.
     pub advertise: Option<SocketAddr>,
+    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advertise_more: Vec<String>,
     /// The cluster's address pool; `None` means 10.208.0.0/12.
     pub pool: Option<Ipv4Net>,
     /// How packets between containers on different hosts are transported; `None` means through tunnels.
@@ -104,6 +107,9 @@ pub struct JoinRequest {
     pub name: Option<String>,
     /// Address for other agents; `None` uses the local address of the connection to the token's issuer.
     pub advertise: Option<SocketAddr>,
+    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advertise_more: Vec<String>,
     /// Labels for placement.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -132,8 +138,14 @@ pub struct Node {
     pub id: HostId,
     /// Name.
     pub name: String,
-    /// Address of its agent.
+    /// Current address of its agent.
     pub address: SocketAddr,
+    /// Its zone, from its label or from measured round trips.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// How packets get from the responding host to this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<super::RouteReport>,
     /// Its liveness according to this agent.
     pub liveness: Liveness,
     /// Whether it accepts replicas.
@@ -219,6 +231,9 @@ pub struct AppDetail {
     pub watched_ms: Option<u64>,
     /// True if something failed that requires action by a user.
     pub failed: bool,
+    /// Why services that share a network cannot reach each other as the Compose file says.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A replica.

@@ -1,6 +1,7 @@
 //! `muster agent`.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ pub(super) struct RunArgs {
     /// Docker's address [default: `DOCKER_HOST`, else unix:///var/run/docker.sock]
     #[arg(long, value_name = "ADDRESS", env = "MUSTER_DOCKER")]
     pub(super) docker: Option<String>,
-    /// UDP address for other agents
+    /// UDP address for other agents; `0.0.0.0` means all IPv4 and IPv6 addresses
     #[arg(long, value_name = "ADDRESS:PORT", env = "MUSTER_LISTEN",
           default_value_t = SocketAddr::from(([0, 0, 0, 0], DEFAULT_PORT)))]
     pub(super) listen: SocketAddr,
@@ -85,6 +86,15 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "SIZE", env = "MUSTER_KEEP_LOGS_SIZE", default_value = "20MB",
           value_parser = size)]
     pub(super) keep_logs_size: u64,
+    /// Maximum bytes per second for copying images to and from other hosts, such as `2MB`; `0` is unlimited
+    #[arg(long, value_name = "SIZE", env = "MUSTER_IMAGE_RATE", default_value = "0",
+          value_parser = size)]
+    pub(super) image_rate: u64,
+    /// Never ask the router to forward a port with PCP, NAT-PMP or UPnP
+    ///
+    /// By default, a host behind NAT asks when its traffic to another host has to be relayed.
+    #[arg(long, env = "MUSTER_NO_PORT_MAPPING", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(super) no_port_mapping: bool,
     /// Format of its log
     #[arg(long, value_enum, value_name = "FORMAT", default_value_t)]
     pub(super) log_format: Format,
@@ -148,6 +158,8 @@ async fn serve(args: RunArgs, context: &Context) -> Result<Outcome, CliError> {
         metrics: args.metrics,
         keep_images: args.keep_images.0,
         keep_logs: KeepLogs { age: args.keep_logs, size: args.keep_logs_size },
+        image_rate: NonZeroU64::new(args.image_rate),
+        port_mapping: !args.no_port_mapping,
     };
     crate::agent::run(config).await.map_err(|error| {
         let refusal = CliError::cluster(telemetry::chain(&error));

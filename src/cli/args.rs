@@ -182,6 +182,12 @@ pub(super) fn labels(labels: Vec<(String, String)>) -> BTreeMap<String, String> 
     labels.into_iter().collect()
 }
 
+/// Splits the values of `--advertise` into the first, if it is an address with a port, and the others.
+pub(super) fn advertised(mut all: Vec<String>) -> (Option<std::net::SocketAddr>, Vec<String>) {
+    let first = all.first().and_then(|first| first.parse().ok());
+    (first, all.split_off(usize::from(first.is_some())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,7 +33,7 @@ pub(super) struct DoctorArgs {
     /// Test the connections between all hosts instead of this machine
     ///
     /// Each live host sends some packets to every other one, in the same way as its containers, and
-    /// tests its DNS resolver. The table shows round trips (shortest, average, longest), loss and
+    /// tests its DNS resolver. The table shows whether each path is direct or relayed, round trips (shortest, average, longest), loss and
     /// the largest packet. This takes some seconds.
     #[arg(long)]
     network: bool,
@@ -138,6 +138,7 @@ async fn check(
     findings.push(doctor::judge_versions(&nodes));
     findings.extend(doctor::judge_stores(&nodes));
     findings.extend(doctor::judge_ingress(&nodes));
+    findings.extend(doctor::judge_routes(&nodes));
     findings.extend(doctor::judge(&peers?));
     findings.extend(if_supported(sites)?.iter().flat_map(doctor::judge_certificates));
     findings.extend(if_supported(backups)?.iter().flat_map(doctor::judge_backups));

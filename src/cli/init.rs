@@ -1,7 +1,5 @@
 //! `muster init`.
 
-use std::net::SocketAddr;
-
 use ipnet::Ipv4Net;
 
 use super::errors::{CliError, Outcome};
@@ -30,9 +28,9 @@ pub(super) struct InitArgs {
     /// Name of this host [default: its host name]
     #[arg(long)]
     name: Option<String>,
-    /// Address and UDP port where other hosts reach this one [default: that of the default route]
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    advertise: Option<SocketAddr>,
+    /// Address or DNS name where other hosts reach this one; can be repeated [default: that of the default route]
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    advertise: Vec<String>,
     /// Addresses of the cluster's containers and services [default: 10.208.0.0/12]
     #[arg(long, value_name = "NETWORK")]
     pool: Option<Ipv4Net>,
@@ -46,9 +44,11 @@ pub(super) struct InitArgs {
 }
 
 pub(super) async fn run(args: InitArgs, context: &Context) -> Result<Outcome, CliError> {
+    let (advertise, advertise_more) = args::advertised(args.advertise);
     let request = InitRequest {
         name: args.name,
-        advertise: args.advertise,
+        advertise,
+        advertise_more,
         pool: args.pool,
         overlay: Some(args.overlay.into()),
         labels: args::labels(args.labels),

@@ -1,7 +1,6 @@
 //! `muster join`.
 
 use std::io::{BufRead, Read};
-use std::net::SocketAddr;
 
 use super::errors::{CliError, Outcome};
 use super::{Context, args, init};
@@ -18,19 +17,21 @@ pub(super) struct JoinArgs {
     /// Name of this host [default: its host name]
     #[arg(long)]
     name: Option<String>,
-    /// Address and UDP port where other hosts reach this one [default: the address they see]
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    advertise: Option<SocketAddr>,
+    /// Address or DNS name where other hosts reach this one; can be repeated [default: the address they see]
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    advertise: Vec<String>,
     /// Label for placement; can be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::label)]
     labels: Vec<(String, String)>,
 }
 
 pub(super) async fn run(args: JoinArgs, context: &Context) -> Result<Outcome, CliError> {
+    let (advertise, advertise_more) = args::advertised(args.advertise);
     let request = JoinRequest {
         token: token(args.token)?,
         name: args.name,
-        advertise: args.advertise,
+        advertise,
+        advertise_more,
         labels: args::labels(args.labels),
     };
     context.if_interrupted("the agent may have joined; check with `muster nodes`");

@@ -1,16 +1,16 @@
 //! `muster nodes`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::errors::{CliError, Outcome};
 use super::show::Column;
-use super::{Context, show};
+use super::{Context, paths, show};
 use crate::api::{Liveness, Node, Reserved};
 use crate::model::Availability;
 
 /// List the hosts of the cluster
 ///
-/// Columns that do not fit the terminal are left out; `--json` has all.
+/// PATH says whether packets from this host go directly or via another one. Columns that do not fit the terminal are left out; `--json` has all.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodesArgs {}
 
@@ -32,14 +32,27 @@ pub(super) async fn run(_: NodesArgs, context: &Context) -> Result<Outcome, CliE
     ];
     let has_labels = nodes.iter().any(|node| !node.labels.is_empty());
     let labels = has_labels.then_some(Column::wrapping("LABELS").optional(1));
-    let columns: Vec<Column<'_>> = columns.into_iter().chain(labels).chain(devices).collect();
+    let has_routes = nodes.iter().any(|node| node.route.is_some());
+    let routes = has_routes.then_some(Column::wrapping("PATH").optional(4));
+    let zones: BTreeSet<&String> = nodes.iter().filter_map(|node| node.zone.as_ref()).collect();
+    let has_zones = zones.len() > 1;
+    let zones = has_zones.then_some(Column::new("ZONE").optional(4));
+    let more = [routes, zones, labels, devices].into_iter().flatten();
+    let columns: Vec<Column<'_>> = columns.into_iter().chain(more).collect();
     let row = |node: &Node| {
         let mut row = row(node);
+        row.extend(has_routes.then(|| node.route.as_ref().map_or("-".to_owned(), paths::route)));
+        row.extend(has_zones.then(|| node.zone.clone().unwrap_or("-".to_owned())));
         row.extend(has_labels.then(|| show::or_dash(&show::labels(&node.labels))));
         row.extend(has_devices.then(|| show::or_dash(&inventory(node))));
         row
     };
     context.print_list(&nodes, |one| &one.name, &columns, row)?;
+    if nodes.iter().any(|node| node.route.as_ref().is_some_and(|route| route.via.is_some())) {
+        context
+            .printer
+            .say("run `muster doctor --network` to see what would make all paths direct");
+    }
     Ok(Outcome::Done)
 }
 

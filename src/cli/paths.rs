@@ -1,10 +1,12 @@
-//! Formats the connections between hosts as a matrix. Pure.
+//! Formats the connections between hosts. Pure.
 
 use super::show::{Column, table};
-use crate::api::{HostPaths, Liveness, NetworkReport, PathReport};
+use crate::api::{HostPaths, Liveness, NetworkReport, PathReport, RouteReport};
 
 /// Maximum number of hosts in the matrix. With more, each connection has its own line.
 const SQUARE_MAX: usize = 12;
+/// Loss is computed from at least this many packets, so that one lost packet on a new connection is not shown.
+const SENT_MIN: u64 = 101;
 
 /// Formats the connections from each host to the others.
 pub(super) fn ways(report: &NetworkReport, width: Option<u16>) -> String {
@@ -35,6 +37,23 @@ fn list(report: &NetworkReport, width: Option<u16>) -> String {
     table(&columns, &rows, width)
 }
 
+/// Formats a route with its round-trip time and loss, for example `via cloud, 41.0 ms, 3 % lost`.
+pub(super) fn route(route: &RouteReport) -> String {
+    let mut words = kind(route);
+    if let Some(micros) = route.round_trip_us {
+        words.push_str(&format!(", {:.1} ms", micros as f64 / 1000.0));
+    }
+    let lost = route.lost * 100 / route.sent.max(SENT_MIN);
+    if lost > 0 {
+        words.push_str(&format!(", {lost} % lost"));
+    }
+    words
+}
+
+fn kind(route: &RouteReport) -> String {
+    route.via.as_ref().map_or_else(|| "direct".to_owned(), |via| format!("via {via}"))
+}
+
 fn cell(from: &HostPaths, to: &HostPaths) -> String {
     if from.host == to.host {
         return "-".to_owned();
@@ -52,7 +71,7 @@ fn cell(from: &HostPaths, to: &HostPaths) -> String {
 }
 
 /// Formats the minimum, average and maximum round-trip time and the largest packet, for example
-/// `0.3/0.4/0.9 ms, 1434 B`.
+/// `direct, 0.3/0.4/0.9 ms, 1421 B`.
 fn words(path: &PathReport, liveness: Liveness) -> String {
     let packets = path.packets;
     let (Some(min), Some(avg), Some(max)) = (packets.min_us, packets.avg_us, packets.max_us) else {
@@ -64,6 +83,9 @@ fn words(path: &PathReport, liveness: Liveness) -> String {
     };
     let [min, avg, max] = [min, avg, max].map(|micros| format!("{:.1}", micros as f64 / 1000.0));
     let mut words = format!("{min}/{avg}/{max} ms");
+    if let Some(route) = &path.route {
+        words = format!("{}, {words}", kind(route));
+    }
     if let Some(mtu) = path.mtu {
         words.push_str(&format!(", {mtu} B"));
     }

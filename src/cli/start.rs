@@ -61,6 +61,7 @@ fn default_init() -> InitRequest {
     InitRequest {
         name: None,
         advertise: None,
+        advertise_more: Vec::new(),
         pool: None,
         overlay: None,
         labels: Default::default(),

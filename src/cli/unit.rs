@@ -147,9 +147,15 @@ fn command(program: &Path, agent: &RunArgs, socket: &Path) -> String {
     if agent.keep_logs_size != usual.keep_logs.size {
         option("--keep-logs-size", OsStr::new(&agent.keep_logs_size.to_string()));
     }
+    if agent.image_rate > 0 {
+        option("--image-rate", OsStr::new(&agent.image_rate.to_string()));
+    }
     match agent.log_format {
         Format::Human => {}
         Format::Json => option("--log-format", OsStr::new("json")),
+    }
+    if agent.no_port_mapping {
+        words.push("--no-port-mapping".to_owned());
     }
     words.join(" ")
 }

@@ -274,6 +274,9 @@ async fn bring_up(
         context.printer.say(&super::follow::how_to_look(&app));
     }
     apply::finish(&applied, app.as_str(), context)?;
+    for warning in applied.app.iter().flat_map(|app| &app.warnings) {
+        context.printer.warn(warning);
+    }
     one_host::note(applied.app.as_ref(), &client, context).await?;
     Ok(Outcome::Done)
 }

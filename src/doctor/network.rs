@@ -1,5 +1,6 @@
 //! Evaluates the network paths between all hosts, and their DNS resolvers. Pure.
 
+use super::relays::judge_relays;
 use crate::api::Finding;
 use crate::api::{
     Found, HostPaths, Liveness, NetworkReport, PathReport, ResolverReport, TunnelReport,
@@ -12,6 +13,10 @@ const MTU_LEAST: u16 = 1_280;
 const MTU_ETHERNET: u16 = 1_500;
 /// Round-trip time above which everything between two hosts is slow.
 const ROUND_TRIP_MAX_US: u64 = 100_000;
+
+/// Remedy for long round trips.
+pub(super) const FAR_APART: &str = "check whether the link is saturated; if the hosts are far \
+    apart, keep services that depend on each other in one zone";
 
 /// Returns the problems of the paths between hosts, and of the resolvers.
 pub fn judge_network(report: &NetworkReport) -> Vec<Finding> {
@@ -41,6 +46,7 @@ pub fn judge_network(report: &NetworkReport) -> Vec<Finding> {
             ),
         );
     }
+    findings.extend(judge_relays(report));
     for (host, found) in asked(report) {
         findings.extend(judge_resolver(Some(&host.host), &found.resolver));
     }
@@ -77,7 +83,7 @@ fn silent(host: &HostPaths) -> Option<Finding> {
 }
 
 fn judge_path(report: &NetworkReport, from: &HostPaths, path: &PathReport) -> Vec<Finding> {
-    let PathReport { to, agent, agent_error, packets, packets_error, mtu, tunnel } = path;
+    let PathReport { to, agent, agent_error, packets, packets_error, mtu, tunnel, route: _ } = path;
     let (from, overlay) = (&from.host, report.overlay);
     let mut findings = Vec::new();
     if agent.answered == 0 {
@@ -109,8 +115,7 @@ fn judge_path(report: &NetworkReport, from: &HostPaths, path: &PathReport) -> Ve
         findings.push(Finding::warning(
             "packets",
             format!("the round-trip time from `{to}` to `{from}` is {millis} ms"),
-            "check whether the link is saturated; the hosts of a cluster should be close to each \
-             other",
+            FAR_APART,
         ));
     }
     findings.extend(mtu.and_then(|mtu| narrow(overlay, (from, to), mtu)));
@@ -153,9 +158,11 @@ fn no_packets(
 
 fn narrow(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Finding> {
     let (least, remedy) = match overlay {
-        Overlay::Quic => {
-            (MTU_LEAST, "run the check again once the agents have been up for a minute")
-        }
+        Overlay::Quic => (
+            MTU_LEAST,
+            "containers cannot use IPv6 between hosts with that; run the check again once the \
+             agents have been up for a minute",
+        ),
         Overlay::Direct => (MTU_ETHERNET, "containers send up to 1500 bytes"),
     };
     (mtu < least).then(|| {
@@ -224,6 +231,7 @@ mod tests {
             packets_error: None,
             mtu: Some(1_500),
             tunnel: None,
+            route: None,
         }
     }
 
@@ -239,7 +247,7 @@ mod tests {
             host: name.to_owned(),
             address: ([192, 0, 2, 1], 7400).into(),
             liveness: Liveness::Alive,
-            found: Some(Found { paths: vec![path(to)], resolver: resolver() }),
+            found: Some(Found { paths: vec![path(to)], resolver: resolver(), router: None }),
             error: None,
         };
         NetworkReport { overlay, hosts: vec![host("a", "b"), host("b", "a")] }

@@ -1,5 +1,6 @@
 //! Evaluates what the agent knows about the other hosts. Pure.
 
+use super::network::FAR_APART;
 use crate::api::Finding;
 use crate::api::{Liveness, Node, PeerReport, TunnelReport};
 
@@ -78,12 +79,7 @@ fn one(report: &PeerReport) -> Vec<Finding> {
     let millis = *round_trip as f64 / 1000.0;
     let words = format!("`{name}` at {address} responds in {millis:.1} ms");
     let mut findings = vec![match liveness {
-        _ if round_trip / 1000 > ROUND_TRIP_MAX_MS => Finding::warning(
-            "hosts",
-            words,
-            "check whether the link is saturated; the hosts of a cluster should be close to each \
-             other",
-        ),
+        _ if round_trip / 1000 > ROUND_TRIP_MAX_MS => Finding::warning("hosts", words, FAR_APART),
         Liveness::Alive => Finding::ok("hosts", words),
         Liveness::Suspect | Liveness::Dead => Finding::warning(
             "hosts",

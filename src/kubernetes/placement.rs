@@ -73,6 +73,7 @@ fn label(text: &str) -> Option<String> {
     let name = text.trim();
     let key = match name {
         "node.hostname" => HOST,
+        "node.zone" => "topology.kubernetes.io/zone",
         "node.platform.os" => "kubernetes.io/os",
         "node.platform.arch" => ARCH,
         _ => name.strip_prefix("node.labels.").or(name.strip_prefix("engine.labels."))?,

@@ -14,7 +14,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use futures_util::TryStreamExt;
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
+use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Handle, IpVersion};
@@ -56,29 +57,34 @@ pub(super) fn keep_sources(table: &mut Table, intent: &NetworkIntent) {
 
 /// Returns H2's rules, in a table of their own.
 pub(super) fn accept(intent: &NetworkIntent) -> Ruleset {
-    let (pool, subnet) = (intent.pool, intent.subnet);
+    let mut table = Table::new(CLIENTS);
+    mark(&mut table, (intent.pool.into(), intent.subnet.into()));
+    table.chain("keep_source", None, &unchanged_source());
+    let marked = format!("ct mark & {MARK:#x} == {MARK:#x} jump keep_source");
+    table.chain("nat_clients", Some(POSTROUTING), &[marked]);
+    table.finish()
+}
+
+/// Adds the chains that mark the connections of clients, given the pool and this host's subnet.
+pub(super) fn mark(table: &mut Table, (pool, subnet): (IpNet, IpNet)) {
+    let ip = if pool.addr().is_ipv4() { "ip" } else { "ip6" };
     let prerouting = [
         // Nearly all packets match here, so they skip the more expensive rules below.
-        format!("ip saddr {pool} ip daddr {pool} accept"),
+        format!("{ip} saddr {pool} {ip} daddr {pool} accept"),
         format!("ct mark & {MARK:#x} == {MARK:#x} meta mark set meta mark | {MARK:#x}"),
         format!("iifname \"{TUN}\" ct state new,invalid jump first_packet"),
     ];
     let begins = [
         // A reply to a connection that is not ours or has ended.
-        format!("ip daddr != {subnet} drop"),
+        format!("{ip} daddr != {subnet} drop"),
         // Ports are published for containers, not for processes on this host.
         "fib daddr type local drop".to_owned(),
         format!("ct mark set ct mark | {MARK:#x}"),
         format!("meta mark set meta mark | {MARK:#x}"),
     ];
-    let mut table = Table::new(CLIENTS);
     table.chain("first_packet", None, &begins);
     let hook = "type filter hook prerouting priority -150";
     table.chain("mark_clients", Some(hook), &prerouting);
-    table.chain("keep_source", None, &unchanged_source());
-    let marked = format!("ct mark & {MARK:#x} == {MARK:#x} jump keep_source");
-    table.chain("nat_clients", Some(POSTROUTING), &[marked]);
-    table.finish()
 }
 
 /// Source NAT to the unchanged address, so that later masquerade rules do not apply. The port changes only if another
@@ -103,10 +109,12 @@ pub(super) fn hidden(mut intent: NetworkIntent) -> NetworkIntent {
 }
 
 /// Adds the routing rule that sends marked packets to their own table.
-pub(super) async fn ensure(handle: &Handle) -> Result<(), NetworkError> {
-    if rules(handle).await?.is_empty() {
-        let mut rule = handle.rule().add().v4().action(RuleAction::ToTable).priority(PRIORITY);
+pub(super) async fn ensure(handle: &Handle, version: IpVersion) -> Result<(), NetworkError> {
+    let family = if version == IpVersion::V4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    if rules(handle, version).await?.is_empty() {
+        let mut rule = handle.rule().add().action(RuleAction::ToTable).priority(PRIORITY);
         rule = rule.table_id(routes::REPLIES.into()).fw_mark(MARK);
+        rule.message_mut().header.family = family;
         rule.message_mut().attributes.push(RuleAttribute::FwMask(MARK));
         let added = rule.execute().await;
         added.map_err(failed("add the routing rule for replies to clients of other hosts"))?;
@@ -135,19 +143,22 @@ pub(super) async fn admit(
 /// Removes the table and the routing rule.
 pub(super) async fn remove() -> Result<(), NetworkError> {
     let table = nft::remove(CLIENTS).await;
-    let rules = with_handle(|handle| async move {
-        for rule in rules(&handle).await? {
-            let deleted = handle.rule().del(rule).execute().await;
-            deleted.map_err(failed("remove the routing rule for replies to clients"))?;
-        }
-        Ok(())
-    });
-    table.and(rules.await)
+    let rule = with_handle(|handle| async move { remove_rule(&handle, IpVersion::V4).await });
+    table.and(rule.await)
+}
+
+/// Removes the routing rule.
+pub(super) async fn remove_rule(handle: &Handle, version: IpVersion) -> Result<(), NetworkError> {
+    for rule in rules(handle, version).await? {
+        let deleted = handle.rule().del(rule).execute().await;
+        deleted.map_err(failed("remove the routing rule for replies to clients"))?;
+    }
+    Ok(())
 }
 
 /// Returns our routing rule, if it exists.
-async fn rules(handle: &Handle) -> Result<Vec<RuleMessage>, NetworkError> {
-    let all = handle.rule().get(IpVersion::V4).execute();
+async fn rules(handle: &Handle, version: IpVersion) -> Result<Vec<RuleMessage>, NetworkError> {
+    let all = handle.rule().get(version).execute();
     let all: Vec<RuleMessage> =
         all.try_collect().await.map_err(failed("list the routing rules"))?;
     let is_ours = |rule: &RuleMessage| {
@@ -170,6 +181,7 @@ mod tests {
             host: HostId::new("b"),
             address: "192.0.2.2:7400".parse().unwrap(),
             own_addresses: own.map(|address| [address.parse().unwrap()].into()),
+            contact: None,
         };
         let intent = NetworkIntent {
             routes: BTreeMap::from([

@@ -3,8 +3,9 @@
 //! s after a connection was reset, so a new connection from the same port would follow the old one. Established
 //! connections are left alone.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
@@ -12,13 +13,14 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use super::netlink::{ACKNOWLEDGE, DUMP, Plain, attributes};
 use super::{NetworkError, ruleset};
 use muster_core::logic::addresses::service_range;
-use muster_core::model::{NetworkIntent, Protocol};
+use muster_core::model::{NetworkIntent, Protocol, ipv4_origin};
 
 /// ctnetlink message types: subsystem, then get or delete.
 const GET: u16 = 0x101;
 const DELETE: u16 = 0x102;
-/// Family IPv4, version 0, no resource id.
+/// Family IPv4, version 0, no resource id; and the same for IPv6.
 const HEADER: [u8; 4] = [2, 0, 0, 0];
+const HEADER_IPV6: [u8; 4] = [10, 0, 0, 0];
 /// Attributes of an entry (`enum ctattr_type`) and their nested attributes.
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
@@ -29,6 +31,8 @@ const TUPLE_IP: u16 = 1;
 const TUPLE_PROTO: u16 = 2;
 const IP_SOURCE: u16 = 1;
 const IP_DESTINATION: u16 = 2;
+const IPV6_SOURCE: u16 = 3;
+const IPV6_DESTINATION: u16 = 4;
 const PROTO_NUMBER: u16 = 1;
 const PROTO_SOURCE: u16 = 2;
 const PROTO_DESTINATION: u16 = 3;
@@ -44,6 +48,9 @@ const DESTINATION_TRANSLATED: u32 = 1 << 5;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 const SCTP: u8 = 132;
+
+/// The IPv4 address for each IPv6 address of a container or service.
+type Twins = BTreeMap<Ipv6Addr, Ipv4Addr>;
 
 /// An entry of the conntrack table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -64,14 +71,20 @@ struct Flow {
 
 /// Deletes every entry that contradicts the intent. Returns the number of deleted entries.
 pub(super) fn purge(intent: &NetworkIntent) -> Result<usize, NetworkError> {
+    let n_ipv6 = if intent.ipv6.is_empty() { 0 } else { purge_family(intent, HEADER_IPV6)? };
+    Ok(purge_family(intent, HEADER)? + n_ipv6)
+}
+
+fn purge_family(intent: &NetworkIntent, header: [u8; 4]) -> Result<usize, NetworkError> {
+    let twins: Twins = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
     let failed =
         |cause| NetworkError::Kernel { action: "delete stale conntrack entries".to_owned(), cause };
     let socket = Plain::new(NETLINK_NETFILTER).map_err(failed)?;
     let mut stale = Vec::new();
-    let take = |body: &[u8]| stale.extend(flow(body).filter(|flow| is_stale(intent, flow)));
-    socket.request(GET, DUMP, &HEADER, take).map_err(failed)?;
+    let take = |body: &[u8]| stale.extend(flow(body, &twins).filter(|flow| is_stale(intent, flow)));
+    socket.request(GET, DUMP, &header, take).map_err(failed)?;
     for flow in &stale {
-        let body = [HEADER.as_slice(), &flow.name].concat();
+        let body = [header.as_slice(), &flow.name].concat();
         match socket.request(DELETE, ACKNOWLEDGE, &body, |_| {}) {
             Ok(()) => {}
             // The entry has expired in the meantime.
@@ -115,18 +128,18 @@ fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {
     !item.is_some_and(|item| item.endpoints.contains(&answers))
 }
 
-fn flow(body: &[u8]) -> Option<Flow> {
+fn flow(body: &[u8], twins: &Twins) -> Option<Flow> {
     let mut flow = Flow::default();
     for (kind, value, whole) in attributes(body.get(HEADER.len()..)?) {
         match kind {
             ORIGINAL => {
-                let tuple = tuple(value)?;
+                let tuple = tuple(value, twins)?;
                 flow.protocol = tuple.protocol;
                 flow.client = Some(tuple.source.0);
                 flow.asked = Some(tuple.destination);
                 flow.name.extend(whole);
             }
-            REPLY => flow.answers = Some(tuple(value)?.source),
+            REPLY => flow.answers = Some(tuple(value, twins)?.source),
             STATUS => flow.status = u32::from_be_bytes(value.try_into().ok()?),
             PROTOCOL_STATE => {
                 flow.is_closed = matches!(tcp_state(value), Some(TCP_SYN_SENT | TCP_CLOSE));
@@ -152,14 +165,16 @@ struct Tuple {
 }
 
 /// For protocols without ports, such as ICMP, the ports are 0.
-fn tuple(bytes: &[u8]) -> Option<Tuple> {
+fn tuple(bytes: &[u8], twins: &Twins) -> Option<Tuple> {
     let (mut protocol, mut source, mut destination) = (None, None, None);
     let mut ports = (0, 0);
     for (kind, value, _) in attributes(bytes) {
         for (inner, value, _) in attributes(value) {
             match (kind, inner) {
-                (TUPLE_IP, IP_SOURCE) => source = address(value),
-                (TUPLE_IP, IP_DESTINATION) => destination = address(value),
+                (TUPLE_IP, IP_SOURCE | IPV6_SOURCE) => source = address(value, twins),
+                (TUPLE_IP, IP_DESTINATION | IPV6_DESTINATION) => {
+                    destination = address(value, twins)
+                }
                 (TUPLE_PROTO, PROTO_NUMBER) => protocol = value.first().copied(),
                 (TUPLE_PROTO, PROTO_SOURCE) => ports.0 = u16::from_be_bytes(value.try_into().ok()?),
                 (TUPLE_PROTO, PROTO_DESTINATION) => {
@@ -176,8 +191,13 @@ fn tuple(bytes: &[u8]) -> Option<Tuple> {
     })
 }
 
-fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
-    <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from)
+/// Parses an address. One for IPv6 becomes its IPv4 counterpart, so that the same checks apply; outside the cluster, that
+/// is 0.0.0.0.
+fn address(bytes: &[u8], twins: &Twins) -> Option<Ipv4Addr> {
+    let Ok(ipv6) = <[u8; 16]>::try_from(bytes).map(Ipv6Addr::from) else {
+        return <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from);
+    };
+    Some(twins.get(&ipv6).copied().or(ipv4_origin(ipv6)).unwrap_or(Ipv4Addr::UNSPECIFIED))
 }
 
 #[cfg(test)]

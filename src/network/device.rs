@@ -179,7 +179,7 @@ pub(super) async fn ensure_bridges(handle: &Handle, links: &[Link]) -> Result<()
     for bridge in links.iter().filter(|link| link.is_bridge()) {
         if bridge.filtered == Some(false) {
             let message = LinkMessageBuilder::<LinkBridge>::new(&bridge.name);
-            let message = message.nf_call_iptables(true).build();
+            let message = message.nf_call_iptables(true).nf_call_ip6tables(true).build();
             let set = handle.link().change(message).execute().await;
             set.map_err(failed(format!("enable filtering of frames on `{}`", bridge.name)))?;
         }

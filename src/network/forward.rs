@@ -6,10 +6,8 @@
 
 use super::{BRIDGE_PREFIX, NetworkError, nft, program};
 use crate::overlay::DEVICE as TUN;
-use muster_core::model::NetworkIntent;
+use muster_core::model::{NetworkIntent, ipv6_range};
 
-const PROGRAM: &str = "iptables";
-const RESTORE: &str = "iptables-restore";
 /// Wait up to 5 seconds for the lock of iptables.
 const WAIT: [&str; 2] = ["-w", "5"];
 /// Our chain.
@@ -18,6 +16,31 @@ const CHAIN: &str = "MUSTER-FORWARD";
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// Parent chain if something other than Docker drops forwarded packets.
 const FORWARD_CHAIN: &str = "FORWARD";
+
+/// An address family. Each has its own firewall.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Family {
+    Ipv4,
+    Ipv6,
+}
+
+impl Family {
+    /// Returns the program for single rules, and the one for whole tables.
+    fn programs(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Ipv4 => ("iptables", "iptables-restore"),
+            Self::Ipv6 => ("ip6tables", "ip6tables-restore"),
+        }
+    }
+
+    fn is_installed(self) -> bool {
+        program::installed(self.programs().0)
+    }
+
+    async fn run(self, arguments: &[&str]) -> Result<String, NetworkError> {
+        program::run(self.programs().0, &[WAIT.as_slice(), arguments].concat(), None).await
+    }
+}
 
 /// Remembers the correct content of our chain.
 #[derive(Debug, Default)]
@@ -28,23 +51,27 @@ pub(super) struct Forwarding {
 
 impl Forwarding {
     /// Adds accept rules where another firewall would drop our packets.
-    pub(super) async fn ensure(&mut self, intent: &NetworkIntent) -> Result<(), NetworkError> {
-        if !program::installed(PROGRAM) {
+    pub(super) async fn ensure(
+        &mut self,
+        intent: &NetworkIntent,
+        family: Family,
+    ) -> Result<(), NetworkError> {
+        if !family.is_installed() {
             return check_docker().await;
         }
-        let filter = Filter::read().await?;
+        let filter = Filter::read(family).await?;
         let Some(parent) = filter.parent() else { return check_docker().await };
         let found = filter.rules(CHAIN);
-        let text = chain(intent);
+        let text = chain(intent, family);
         let is_right =
             matches!(&self.made, Some((made, rules)) if *made == text && *rules == found);
         if !is_right {
             let arguments = [WAIT.as_slice(), &["--noflush"]].concat();
-            program::run(RESTORE, &arguments, Some(&text)).await?;
-            self.made = Some((text, Filter::read().await?.rules(CHAIN)));
+            program::run(family.programs().1, &arguments, Some(&text)).await?;
+            self.made = Some((text, Filter::read(family).await?.rules(CHAIN)));
         }
         if !filter.jumps(parent) {
-            iptables(&["-I", parent, "1", "-j", CHAIN]).await?;
+            family.run(&["-I", parent, "1", "-j", CHAIN]).await?;
         }
         Ok(())
     }
@@ -59,30 +86,29 @@ async fn check_docker() -> Result<(), NetworkError> {
 }
 
 /// Removes our chain and the jumps to it.
-pub(super) async fn remove() -> Result<(), NetworkError> {
-    if !program::installed(PROGRAM) {
+pub(super) async fn remove(family: Family) -> Result<(), NetworkError> {
+    if !family.is_installed() {
         return Ok(());
     }
-    let filter = Filter::read().await?;
+    let filter = Filter::read(family).await?;
     for parent in [DOCKER_CHAIN, FORWARD_CHAIN] {
         if filter.jumps(parent) {
-            iptables(&["-D", parent, "-j", CHAIN]).await?;
+            family.run(&["-D", parent, "-j", CHAIN]).await?;
         }
     }
     if filter.has(CHAIN) {
-        iptables(&["-F", CHAIN]).await?;
-        iptables(&["-X", CHAIN]).await?;
+        family.run(&["-F", CHAIN]).await?;
+        family.run(&["-X", CHAIN]).await?;
     }
     Ok(())
 }
 
-async fn iptables(arguments: &[&str]) -> Result<String, NetworkError> {
-    program::run(PROGRAM, &[WAIT.as_slice(), arguments].concat(), None).await
-}
-
 /// Returns the input for `iptables-restore`. Declaring the chain flushes it, and all changes are atomic.
-fn chain(intent: &NetworkIntent) -> String {
-    let (pool, subnet) = (intent.pool, intent.subnet);
+fn chain(intent: &NetworkIntent, family: Family) -> String {
+    let [pool, subnet] = [intent.pool, intent.subnet].map(|part| match family {
+        Family::Ipv4 => part.to_string(),
+        Family::Ipv6 => ipv6_range(part).to_string(),
+    });
     let bridge = format!("{BRIDGE_PREFIX}+");
     let rules = [
         // From any container of the cluster to a container of this host, and back.
@@ -106,8 +132,8 @@ fn chain(intent: &NetworkIntent) -> String {
 struct Filter(String);
 
 impl Filter {
-    async fn read() -> Result<Self, NetworkError> {
-        iptables(&["-S"]).await.map(Self)
+    async fn read(family: Family) -> Result<Self, NetworkError> {
+        family.run(&["-S"]).await.map(Self)
     }
 
     fn has(&self, chain: &str) -> bool {
@@ -163,7 +189,7 @@ mod tests {
     fn only_packets_of_the_cluster_and_to_published_ports_are_accepted() {
         let intent =
             NetworkIntent::new("10.208.0.0/12".parse().unwrap(), "10.208.0.0/20".parse().unwrap());
-        let text = chain(&intent);
+        let text = chain(&intent, Family::Ipv4);
         let rules: Vec<&str> = text.lines().filter(|line| line.ends_with("-j ACCEPT")).collect();
         let expected = [
             "-A MUSTER-FORWARD -s 10.208.0.0/12 -d 10.208.0.0/20 -o mst+ -j ACCEPT",

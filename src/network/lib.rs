@@ -5,10 +5,11 @@
 //! load balancing and [`senders`] for containers on several networks), and [`nft`] applies them. [`clients`] preserves
 //! the address of clients outside the cluster. [`forward`] handles firewalls that drop forwarded packets. [`device`],
 //! [`routes`] and [`sysctl`] set up the kernel. [`published`] reserves published ports, and [`listeners`] finds out
-//! which program uses one (both use [`sockets`]). [`relay`] handles IPv6 connections. [`conntrack`] deletes entries for
+//! which program uses one (both use [`sockets`]). [`ipv6`] sets up IPv6 for containers, and [`relay`] handles the other
+//! IPv6 connections. [`conntrack`] deletes entries for
 //! removed endpoints, and [`refusals`] lets clients retry another endpoint. [`counters`] counts connections.
 //! [`mod@probe`] tests whether packets reach another host. [`netlink`] and [`program`] are the interfaces to the
-//! kernel.
+//! kernel. [`local`] reads this host's addresses, and [`port_mapping`] talks to its router.
 //!
 //! Except for [`relay`], everything keeps working while the agent is stopped: rules and routes stay, so a restart does
 //! not interrupt connections. Only [`remove_all`] deletes them.
@@ -18,10 +19,13 @@ mod conntrack;
 mod counters;
 mod device;
 mod forward;
+mod ipv6;
 mod listeners;
+mod local;
 mod netlink;
 mod nft;
 pub mod overlay;
+mod port_mapping;
 mod probe;
 mod program;
 mod published;
@@ -48,12 +52,24 @@ use muster_core::model::{NetworkIntent, Overlay, Protocol, PublishedPort};
 use muster_runtime::supervisor::Supervisor;
 
 pub use self::counters::{HandedOut, handed_out};
+pub use self::ipv6::has_ipv6;
+pub use self::local::{default_router, local_addresses};
+pub use self::port_mapping::PortMapping;
 pub use self::probe::{Probed, probe};
 
 /// The device that carries this host's pool address.
 pub const DEVICE: &str = "muster0";
 /// Prefix of the names of muster's Docker bridges (see [`muster_core::logic::addresses::bridge_name`]).
 const BRIDGE_PREFIX: &str = "mst";
+
+/// Returns true for the name of a device for containers or virtual machines.
+fn is_internal(device: &str) -> bool {
+    let prefixes = [BRIDGE_PREFIX, "muster", "docker", "virbr", "veth"];
+    // Docker appends the id of the network, unlike the bridges of administrators, such as `br-lan`.
+    let is_id = |id: &str| id.len() == 12 && id.chars().all(|c| c.is_ascii_hexdigit());
+    prefixes.iter().any(|prefix| device.starts_with(prefix))
+        || device.strip_prefix("br-").is_some_and(is_id)
+}
 
 /// The configuration that is currently applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,12 +179,13 @@ pub fn addresses_held(addresses: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
 /// # Errors
 /// The first failure. The remaining steps are tried anyway.
 pub async fn remove_all() -> Result<(), NetworkError> {
-    let forwarding = forward::remove().await;
+    let forwarding = forward::remove(forward::Family::Ipv4).await;
+    let ipv6 = ipv6::remove().await;
     let table = nft::remove(nft::TABLE).await;
     let counters = nft::remove(nft::COUNTERS).await;
     let clients = clients::remove().await;
     let links = device::remove().await;
-    forwarding.and(table).and(counters).and(clients).and(links)
+    forwarding.and(ipv6).and(table).and(counters).and(clients).and(links)
 }
 
 /// A problem with the network of this host.
@@ -206,6 +223,9 @@ pub enum NetworkError {
         crate::overlay::DEVICE
     )]
     NoDevice,
+    /// IPv4 keeps working.
+    #[error("containers cannot use IPv6 between hosts: a tunnel carries less than 1280 bytes")]
+    TooNarrow,
     /// A program failed. Its changes were not applied.
     #[error("`{program}` failed: {detail}")]
     Program {
@@ -311,6 +331,9 @@ impl NetworkError {
                 "the agent keeps trying to create it; if that fails, load the kernel module `tun` \
                  (for a container: pass /dev/net/tun to it)",
             ),
+            Self::TooNarrow => {
+                Some("find the path with `muster doctor --network`, and raise its MTU")
+            }
             Self::Program { .. } | Self::Kernel { .. } => None,
         }
     }

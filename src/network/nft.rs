@@ -15,6 +15,8 @@ pub(super) const TABLE: [&str; 2] = ["ip", "muster"];
 pub(super) const COUNTERS: [&str; 2] = ["ip", "muster_counters"];
 /// Family and name of the table for clients of other hosts.
 pub(super) const CLIENTS: [&str; 2] = ["ip", "muster_clients"];
+/// Family and name of the table for IPv6.
+pub(super) const IPV6: [&str; 2] = ["ip6", "muster"];
 /// Table of Docker's nftables backend.
 const DOCKER_TABLE: &str = "table ip docker-bridges";
 

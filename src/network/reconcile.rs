@@ -6,12 +6,12 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use rtnetlink::Handle;
+use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::device::{self, Link};
-use super::forward::Forwarding;
+use super::forward::{Family, Forwarding};
 use super::netlink::with_handle;
 use super::nft::{self, Listing};
 use super::published::{Holder, is_taken};
@@ -20,7 +20,7 @@ use super::routes::Way;
 use super::ruleset::{needs_loopback, ruleset};
 use super::sysctl::{self, Bridged};
 use super::table::Ruleset;
-use super::{Applied, NetworkError, clients, conntrack, counters, routes, tell};
+use super::{Applied, NetworkError, clients, conntrack, counters, ipv6, routes, tell};
 use crate::overlay::DEVICE as TUN;
 use muster_core::logic::addresses::resolver_address;
 use muster_core::model::{NetworkIntent, Protocol};
@@ -88,6 +88,7 @@ struct Network {
     /// Addresses of this host outside the pool, while it accepts packets of other hosts' clients.
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
     forwarding: Forwarding,
+    dual_stack: DualStack,
     holder: Holder,
     relays: Relays,
     module_was_asked_for: bool,
@@ -98,6 +99,7 @@ struct Network {
     counters: Step,
     clients: Step,
     firewall: Step,
+    ipv6: Step,
     flows: Step,
     /// Problems of the current and of the previous round.
     problems: BTreeSet<String>,
@@ -109,8 +111,8 @@ impl Network {
     async fn round(&mut self, intent: &NetworkIntent) -> bool {
         if self.last.as_ref() != Some(intent) {
             // A new intent is always applied immediately.
-            let Self { links, rules, counters, clients, firewall, flows, .. } = self;
-            for step in [links, rules, counters, clients, firewall, flows] {
+            let Self { links, rules, counters, clients, firewall, ipv6, flows, .. } = self;
+            for step in [links, rules, counters, clients, firewall, ipv6, flows] {
                 *step = Step::default();
             }
             self.flows_are_stale |= self.last.as_ref().is_none_or(|last| loses(last, intent));
@@ -140,7 +142,7 @@ impl Network {
         let counting = self.counters.attempt(counting).await;
         self.keep(counting);
 
-        let firewall = self.forwarding.ensure(&intent);
+        let firewall = self.forwarding.ensure(&intent, Family::Ipv4);
         let firewall = self.firewall.attempt(firewall).await;
         self.keep(firewall);
 
@@ -151,6 +153,9 @@ impl Network {
             self.own_addresses = own_addresses.filter(|_| are_there);
             self.keep(rules);
         }
+
+        let ipv6 = self.ipv6.attempt(self.dual_stack.ensure(&intent, bridged)).await;
+        self.keep(ipv6);
 
         // Only after the rules are applied: otherwise, a packet in between could choose the old endpoint again.
         if self.flows_are_stale && rules_are_there {
@@ -194,6 +199,36 @@ impl Network {
     }
 }
 
+/// State of the IPv6 setup.
+#[derive(Default)]
+struct DualStack {
+    table: Option<InPlace>,
+    forwarding: Forwarding,
+    /// Whether it is known that nothing is set up.
+    is_removed: bool,
+}
+
+impl DualStack {
+    async fn ensure(
+        &mut self,
+        intent: &NetworkIntent,
+        bridged: Bridged,
+    ) -> Result<(), NetworkError> {
+        if intent.ipv6.is_empty() {
+            if !self.is_removed {
+                ipv6::remove().await?;
+                *self = Self { is_removed: true, ..Self::default() };
+            }
+            return Ok(());
+        }
+        self.is_removed = false;
+        // The rules come first, because they keep networks apart.
+        Rules { table: &mut self.table }.ensure(ipv6::rules::ruleset(intent, bridged)).await?;
+        self.forwarding.ensure(intent, Family::Ipv6).await?;
+        ipv6::ensure(intent).await
+    }
+}
+
 /// Returns true if an endpoint of `last` was removed.
 fn loses(last: &NetworkIntent, now: &NetworkIntent) -> bool {
     let services = last.services.iter().any(|(address, endpoints)| {
@@ -228,7 +263,7 @@ async fn ground(intent: &NetworkIntent, tunnels: bool) -> Result<Ground, Network
         let mut problems = Vec::new();
         // Before the routes: without routing rules, the routes for replies would be in the main table and redirect all
         // traffic into the tunnels.
-        let rule = if tunnels { Some(clients::ensure(&handle).await) } else { None };
+        let rule = if tunnels { Some(clients::ensure(&handle, IpVersion::V4).await) } else { None };
         let replies = matches!(rule, Some(Ok(())));
         problems.extend(rule.and_then(Result::err));
         problems.extend(routes::ensure(&handle, intent, index, way, replies).await?);

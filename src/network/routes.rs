@@ -22,7 +22,7 @@ use muster_core::logic::addresses::{resolver_address, service_range};
 use muster_core::model::NetworkIntent;
 
 /// Protocol number of our routes. Not listed in iproute2's `/etc/iproute2/rt_protos`.
-const PROTOCOL: RouteProtocol = RouteProtocol::Other(77);
+pub(super) const PROTOCOL: RouteProtocol = RouteProtocol::Other(77);
 /// Routing table for replies to clients outside the cluster that connected through another host.
 pub(super) const REPLIES: u8 = 177;
 /// Metric of the rejecting route: lower priority than any other route for the same network.
@@ -37,8 +37,9 @@ struct Route {
     source: Option<Ipv4Addr>,
 }
 
+/// Where a route leads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+pub(super) enum Kind {
     Through(Ipv4Addr),
     Device(u32),
     Stopped,
@@ -216,24 +217,27 @@ fn is_ours(message: &RouteMessage) -> bool {
     message.header.protocol == PROTOCOL
 }
 
-fn is_main(message: &RouteMessage) -> bool {
+pub(super) fn is_main(message: &RouteMessage) -> bool {
     message.header.table == RouteHeader::RT_TABLE_MAIN
 }
 
 fn parse(message: &RouteMessage) -> Option<(Ipv4Net, Route)> {
     let network = destination(message)?;
-    let gateway = message.attributes.iter().find_map(gateway);
-    let kind = match (message.header.kind, gateway) {
-        (RouteType::Unreachable, _) => Kind::Stopped,
-        (RouteType::Throw, _) => Kind::Passed,
-        (_, Some(gateway)) => Kind::Through(gateway),
-        (_, None) => Kind::Device(device(message)?),
-    };
+    let kind = kind(message)?;
     let source = message.attributes.iter().find_map(|attribute| match attribute {
         RouteAttribute::PrefSource(RouteAddress::Inet(source)) => Some(*source),
         _ => None,
     });
     Some((network, Route { kind, source }))
+}
+
+pub(super) fn kind(message: &RouteMessage) -> Option<Kind> {
+    Some(match (message.header.kind, message.attributes.iter().find_map(gateway)) {
+        (RouteType::Unreachable, _) => Kind::Stopped,
+        (RouteType::Throw, _) => Kind::Passed,
+        (_, Some(gateway)) => Kind::Through(gateway),
+        (_, None) => Kind::Device(device(message)?),
+    })
 }
 
 fn destination(message: &RouteMessage) -> Option<Ipv4Net> {
@@ -246,7 +250,7 @@ fn destination(message: &RouteMessage) -> Option<Ipv4Net> {
     Ipv4Net::new(address, message.header.destination_prefix_length).ok()
 }
 
-fn gateway(attribute: &RouteAttribute) -> Option<Ipv4Addr> {
+pub(super) fn gateway(attribute: &RouteAttribute) -> Option<Ipv4Addr> {
     match attribute {
         RouteAttribute::Gateway(RouteAddress::Inet(gateway)) => Some(*gateway),
         _ => None,

@@ -171,17 +171,9 @@ fn sets_of_fixed(table: &mut Table, intent: &NetworkIntent) {
 
 /// Which containers on this host may communicate with each other and with those on other hosts.
 fn sets_of_networks(table: &mut Table, intent: &NetworkIntent) {
-    let mut together = BTreeSet::new();
-    for network in &intent.networks {
-        for here in network.iter().filter(|block| intent.subnet.contains(*block)) {
-            for block in network {
-                together.insert(format!("{here} . {block}"));
-                together.insert(format!("{block} . {here}"));
-            }
-        }
-    }
     let kind = "type ipv4_addr . ipv4_addr\n  flags interval";
-    table.set("set same_network", kind, together.into_iter());
+    let together = senders::together(intent).into_iter().map(|(a, b)| format!("{a} . {b}"));
+    table.set("set same_network", kind, together);
     let subnets = intent.routes.keys().chain([&intent.subnet]);
     let hosts = subnets.map(|subnet| resolver_address(*subnet).to_string());
     table.set("set host_addresses", "type ipv4_addr", hosts);
@@ -357,9 +349,11 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
     ));
     table.chain("filter_forward", Some("type filter hook forward priority -10"), &forward);
     let mut local = refuse.to_vec();
-    local.extend(
-        tunnels.map(|port| format!("udp sport {port} update @agent_alive {{ ip version }}")),
-    );
+    if let Some(port) = tunnels {
+        // This table does not see IPv6, so an agent with such paths also sends datagrams to itself.
+        let sent = [format!("udp sport {port}"), format!("ip daddr 127.0.0.1 udp dport {port}")];
+        local.extend(sent.map(|sent| format!("{sent} update @agent_alive {{ ip version }}")));
+    }
     table.chain("filter_output", Some("type filter hook output priority -10"), &local);
     let at = "ct state new ip daddr . meta l4proto . th dport";
     let any = format!("ct state new ip daddr != {resolver} meta l4proto . th dport");

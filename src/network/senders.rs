@@ -21,7 +21,7 @@ pub(super) struct Joined<'i> {
     /// Its first block on this host, from which its chains are named.
     block: Ipv4Net,
     /// Maps the container's other addresses to its address on this network.
-    own: BTreeMap<Ipv4Addr, Ipv4Addr>,
+    pub(super) own: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
 
 /// Returns every network that a container of this host reaches from an address on another network.
@@ -41,6 +41,17 @@ pub(super) fn joined(intent: &NetworkIntent) -> Vec<Joined<'_>> {
         (!own.is_empty()).then_some(Joined { blocks, block, own })
     });
     networks.collect()
+}
+
+/// Returns the pairs of blocks of the same network, in both orders, of which one is on this host.
+pub(super) fn together(intent: &NetworkIntent) -> BTreeSet<(Ipv4Net, Ipv4Net)> {
+    let mut together = BTreeSet::new();
+    for network in &intent.networks {
+        for here in network.iter().filter(|block| intent.subnet.contains(*block)) {
+            together.extend(network.iter().flat_map(|block| [(*here, *block), (*block, *here)]));
+        }
+    }
+    together
 }
 
 /// Returns all addresses of the container with `address`.

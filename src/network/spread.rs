@@ -17,7 +17,7 @@ pub(super) fn service_rules(
     here: Option<Ipv4Net>,
 ) -> Vec<String> {
     let to = |endpoints: &[&Ipv4Addr]| {
-        format!("dnat to {}", spread(endpoints.iter().map(ToString::to_string), affinity))
+        format!("dnat to {}", spread(endpoints.iter().map(ToString::to_string), affinity, "ip"))
     };
     choose(endpoints, here, |endpoint| *endpoint, to)
 }
@@ -30,7 +30,7 @@ pub(super) fn port_rules(item: &Published, here: Option<Ipv4Net>) -> Vec<String>
         // Newer versions of nft do not need `addr . port`, but the one on Debian 11 does.
         format!(
             "meta l4proto {protocol} dnat ip addr . port to {}",
-            spread(endpoints, item.affinity)
+            spread(endpoints, item.affinity, "ip")
         )
     };
     choose(&item.endpoints, here, |(address, _)| *address, to)
@@ -52,12 +52,18 @@ fn choose<T>(
     vec![format!("{ALIVE} {}", to(&all)), to(&near)]
 }
 
-/// Chooses one of `targets` with equal probability.
-fn spread(targets: impl Iterator<Item = String>, affinity: Affinity) -> String {
+/// Chooses one of `targets` with equal probability. `ip` is `ip` or `ip6`.
+pub(super) fn spread(
+    targets: impl Iterator<Item = String>,
+    affinity: Affinity,
+    ip: &str,
+) -> String {
     let targets: Vec<String> = targets.collect();
     let (chosen, targets) = match affinity {
         Affinity::None => (format!("numgen random mod {}", targets.len()), targets),
-        Affinity::Client => (format!("jhash ip saddr mod {SHARES} seed {SEED}"), shares(&targets)),
+        Affinity::Client => {
+            (format!("jhash {ip} saddr mod {SHARES} seed {SEED}"), shares(&targets))
+        }
     };
     let numbered =
         targets.iter().enumerate().map(|(number, target)| format!("{number} : {target}"));

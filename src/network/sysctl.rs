@@ -4,8 +4,7 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-use super::NetworkError;
-use super::program;
+use super::{NetworkError, is_internal, program};
 
 const ON: &str = "1";
 
@@ -24,6 +23,31 @@ pub(super) fn forwarding() -> Result<(), NetworkError> {
     set("net.ipv4.ip_forward", ON)
 }
 
+/// Enables IPv6 forwarding. With it, the kernel would ignore router advertisements on `devices`, and this host would lose
+/// its default route.
+pub(super) fn ipv6_forwarding<'d>(
+    devices: impl Iterator<Item = &'d str>,
+) -> Result<(), NetworkError> {
+    let setting = |device: &str| format!("net.ipv6.conf.{}.accept_ra", device.replace('.', "/"));
+    // Containers must not be able to announce themselves as routers.
+    for setting in devices.filter(|device| !is_internal(device)).map(setting) {
+        if fs::read_to_string(file(&setting)).is_ok_and(|value| value.trim() == ON) {
+            set(&setting, "2")?;
+        }
+    }
+    set("net.ipv6.conf.all.forwarding", ON)
+}
+
+/// Enables IPv6 on one of our devices.
+pub(super) fn ipv6_on(device: &str) -> Result<(), NetworkError> {
+    set(&format!("net.ipv6.conf.{device}.disable_ipv6"), "0")
+}
+
+/// Returns true if the kernel has a setting.
+pub(super) fn exists(setting: &str) -> bool {
+    file(setting).exists()
+}
+
 /// Whether frames of all bridges pass the rules. The setting only exists once the kernel module is loaded.
 const BRIDGED: &str = "net.bridge.bridge-nf-call-iptables";
 /// The same settings for other protocols.
@@ -33,7 +57,7 @@ const BRIDGED_OTHERS: [&str; 2] =
 /// Returns true if bridged frames can pass the rules. Our own bridges enable it individually (see
 /// [`device`](super::device)).
 pub(super) fn bridged() -> Bridged {
-    match file(BRIDGED).exists() {
+    match exists(BRIDGED) {
         true => Bridged::Filtered,
         false => Bridged::Unfiltered,
     }

@@ -1,6 +1,7 @@
 //! Settings of the agent and the command line, with their defaults.
 
 use std::net::SocketAddr;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -62,6 +63,10 @@ pub struct AgentConfig {
     pub keep_images: Option<Duration>,
     /// How much output of removed containers to keep.
     pub keep_logs: KeepLogs,
+    /// Maximum bytes per second for images to and from other hosts, in each direction.
+    pub image_rate: Option<NonZeroU64>,
+    /// Whether the agent may ask the router to forward a port.
+    pub port_mapping: bool,
 }
 
 /// Limits for the output of removed containers, for each service.
@@ -93,6 +98,8 @@ impl Default for AgentConfig {
             metrics: None,
             keep_images: Some(DEFAULT_KEEP_IMAGES),
             keep_logs: KeepLogs::default(),
+            image_rate: None,
+            port_mapping: true,
         }
     }
 }

@@ -18,6 +18,8 @@ pub(super) const NOT_A_MEMBER: VarInt = VarInt::from_u32(3);
 pub(super) const BUSY: VarInt = VarInt::from_u32(5);
 /// Connection code: the peer was removed from the cluster.
 pub(super) const REFUSED: VarInt = VarInt::from_u32(4);
+/// Connection code: the peer has stopped responding.
+pub(super) const SILENT: VarInt = VarInt::from_u32(6);
 
 /// Returns true if one side rejected the other, so retrying is useless.
 pub(super) fn refuses(error: &quinn::ConnectionError) -> bool {

@@ -3,9 +3,8 @@
 //! The first byte of every stream and datagram is its type. Unknown types are rejected, so that newer agents can fall
 //! back.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,6 +14,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use super::codes::{GIVEN_UP, MESSAGE_MAX};
 use super::endpoint::STREAMS_MAX;
 use super::incoming::Incoming;
+use super::paths::Paths;
 use super::stream::{Busy, RecvStream, SendStream};
 use muster_core::model::HostId;
 use muster_runtime::supervisor::Supervisor;
@@ -55,6 +55,8 @@ pub(super) struct Link {
     opened: Arc<Semaphore>,
     streams: Arc<AtomicUsize>,
     used: AtomicBool,
+    /// Packets sent and lost at the start of the previous and of the current period.
+    marks: Mutex<[(u64, u64); 2]>,
 }
 
 /// Why sending on a connection failed.
@@ -107,6 +109,7 @@ impl Link {
             opened: Arc::new(Semaphore::new(OPENED_MAX)),
             streams: Arc::new(AtomicUsize::new(0)),
             used: AtomicBool::new(false),
+            marks: Mutex::default(),
         })
     }
 
@@ -126,6 +129,24 @@ impl Link {
     /// Returns true if a stream or request is in progress.
     pub(super) fn is_busy(&self) -> bool {
         self.streams.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns the number of packets sent and lost in the current and the previous period.
+    pub(super) fn sent_and_lost(&self) -> (u64, u64) {
+        let (before, _) = (*self.marks.lock().unwrap_or_else(PoisonError::into_inner)).into();
+        let (sent, lost) = self.totals();
+        (sent.saturating_sub(before.0), lost.saturating_sub(before.1))
+    }
+
+    /// Starts a new period for [`Link::sent_and_lost`].
+    pub(super) fn start_period(&self) {
+        let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
+        *marks = [marks[1], self.totals()];
+    }
+
+    fn totals(&self) -> (u64, u64) {
+        let path = self.connection.stats().path;
+        (path.sent_packets, path.lost_packets)
     }
 
     /// Sends a datagram. Returns the bytes if they are too large for one and need a stream.
@@ -198,6 +219,7 @@ async fn write(stream: &mut quinn::SendStream, kind: u8, bytes: Bytes) -> Result
 #[derive(Clone)]
 pub(super) struct Reader {
     pub(super) link: Arc<Link>,
+    pub(super) paths: Arc<Paths>,
     pub(super) incoming: mpsc::Sender<Incoming>,
     pub(super) supervisor: Supervisor,
 }
@@ -259,9 +281,7 @@ impl Reader {
     }
 
     fn incoming_message(&self, bytes: Bytes) -> Incoming {
-        // An endpoint on `[::]` sees IPv4 peers as IPv4-mapped addresses.
-        let seen = self.link.connection.remote_address();
-        let address = SocketAddr::new(seen.ip().to_canonical(), seen.port());
+        let address = self.paths.source(&self.link.peer, self.link.connection.remote_address());
         Incoming::Message { from: self.link.peer.clone(), address, bytes }
     }
 

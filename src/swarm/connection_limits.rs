@@ -34,6 +34,15 @@ impl Open {
         room
     }
 
+    /// Returns the connections of some clients.
+    pub(super) fn connections(&self, of: impl Fn(&HostId) -> bool) -> Vec<Connection> {
+        self.all()
+            .iter()
+            .filter(|(id, _)| of(id))
+            .map(|(_, connection)| connection.clone())
+            .collect()
+    }
+
     /// Removes a closed connection.
     pub(super) fn forget(&self, connection: &Connection) {
         self.all().retain(|(_, other)| other.stable_id() != connection.stable_id());

@@ -4,24 +4,29 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use quinn::crypto::rustls::{NoInitialCipherSuite, QuicClientConfig, QuicServerConfig};
 use quinn::{
     Connection, ConnectionError, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt,
 };
 use ring::hmac;
-use rustix::net::sockopt;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
+use super::congestion::LowDelay;
 use super::identity::Identity;
+use super::paths::Paths;
 use super::thread::PacketThread;
 use super::tls::name_of;
 use super::tunnel::{NoPace, marked_id};
 use muster_core::model::HostId;
 
 /// Idle timeout of a connection. The peer is dialled again afterwards.
-const IDLE: Duration = Duration::from_secs(10);
+pub(super) const IDLE: Duration = Duration::from_secs(10);
 /// Interval of keep-alive packets. Two may be lost before [`IDLE`] expires.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
+/// The same two for connections to an alias. [`crate::paths`] notices a silent peer for less traffic, and keeps the
+/// mappings of routers alive.
+const IDLE_ALIAS: Duration = Duration::from_secs(120);
+const KEEP_ALIVE_ALIAS: Duration = Duration::from_secs(50);
 /// Maximum number of streams per direction type that a peer may have open.
 pub(super) const STREAMS_MAX: u32 = 32;
 /// Flow-control window of a stream in bytes: 1 MiB allows 8 Gbit/s at 1 ms and 160 Mbit/s at 50 ms round-trip time.
@@ -45,9 +50,9 @@ const TUNNEL_BUFFER: usize = 2 * 1024 * 1024;
 /// Largest packet that path MTU discovery tries in a tunnel, for paths with jumbo frames. quinn passes ten packets to
 /// the kernel at once (GSO), which accepts at most 65507 bytes. Above that, all ten would be lost silently.
 const TUNNEL_MTU_MAX: u16 = 6550;
-/// Packet size that is tried on every path: an Ethernet frame without IP and UDP headers. The kernel's cached MTU of a
-/// temporarily narrow path must not limit a tunnel forever.
-const TUNNEL_MTU_USUAL: u16 = 1500 - 20 - 8;
+/// MTU that is tried on every path: that of Ethernet. The kernel's cached MTU of a temporarily narrow path must not limit
+/// a tunnel forever.
+const USUAL_MTU: u32 = 1500;
 /// Interval between attempts to use larger packets after the path has changed.
 const TUNNEL_MTU_EVERY: Duration = Duration::from_secs(60);
 /// Number of tunnel packets per acknowledgement.
@@ -59,19 +64,20 @@ const INCOMING_BUFFER: u64 = 64 * 1024;
 const INCOMING_BUFFER_ALL: u64 = 4 * 1024 * 1024;
 /// Timeout of one connection attempt. Longer than the pause between attempts, so that they overlap and a slow link can
 /// still answer.
-const ATTEMPT: Duration = Duration::from_secs(4);
+pub(super) const ATTEMPT: Duration = Duration::from_secs(4);
 /// Initial round-trip estimate. A lost first packet is sent again after three times this duration.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
 /// Transport settings for connections with members.
-fn transport_config() -> TransportConfig {
+fn transport_config(is_alias: bool) -> TransportConfig {
+    let (idle, keep_alive) =
+        if is_alias { (IDLE_ALIAS, KEEP_ALIVE_ALIAS) } else { (IDLE, KEEP_ALIVE) };
     let mut config = TransportConfig::default();
     config
         .max_idle_timeout(Some(
-            IdleTimeout::try_from(IDLE)
-                .expect("ten seconds are within the range of an idle timeout"),
+            IdleTimeout::try_from(idle).expect("minutes are within the range of an idle timeout"),
         ))
-        .keep_alive_interval(Some(KEEP_ALIVE))
+        .keep_alive_interval(Some(keep_alive))
         .max_concurrent_uni_streams(VarInt::from_u32(STREAMS_MAX))
         .max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
@@ -79,6 +85,7 @@ fn transport_config() -> TransportConfig {
         .send_window(SEND_WINDOW)
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER))
         .datagram_send_buffer_size(DATAGRAM_BUFFER)
+        .congestion_controller_factory(Arc::new(LowDelay))
         .initial_rtt(INITIAL_RTT);
     config
 }
@@ -98,31 +105,40 @@ pub(super) fn widen_for_operator(connection: &quinn::Connection) {
 
 /// Returns the largest unfragmented packet for `address` according to this host's routes. Path MTU discovery finds
 /// smaller limits; the higher it starts, the longer it takes.
-fn largest_to(address: SocketAddr) -> u16 {
-    let any: IpAddr = match address {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+pub(super) fn largest_to(address: SocketAddr) -> u16 {
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+    let (any, headers): (IpAddr, u32) = match address {
+        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), 20 + 8),
+        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), 40 + 8),
     };
     let ask = || -> std::io::Result<u32> {
         let socket = UdpSocket::bind((any, 0))?;
         // Only queries the kernel's routing table; no packet is sent.
         socket.connect(address)?;
         Ok(match address {
-            SocketAddr::V4(_) => sockopt::ip_mtu(&socket)?.saturating_sub(20 + 8),
-            SocketAddr::V6(_) => sockopt::ipv6_mtu(&socket)?.saturating_sub(40 + 8),
+            SocketAddr::V4(_) => sockopt::ip_mtu(&socket)?,
+            SocketAddr::V6(_) => sockopt::ipv6_mtu(&socket)?,
         })
     };
-    let largest = ask().unwrap_or_default().try_into().unwrap_or(u16::MAX);
-    largest.clamp(TUNNEL_MTU_USUAL, TUNNEL_MTU_MAX)
+    let largest = ask().unwrap_or_default().max(USUAL_MTU) - headers;
+    largest.try_into().unwrap_or(u16::MAX).min(TUNNEL_MTU_MAX)
 }
 
-/// Transport settings for a tunnel to the host at `address`. See [`super::tunnel`].
-fn tunnel_config(address: SocketAddr) -> Arc<TransportConfig> {
-    let mut config = transport_config();
+/// The path that a tunnel takes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TunnelPath {
+    /// Largest packet to try, in bytes.
+    pub(super) packet_max: u16,
+    pub(super) is_alias: bool,
+}
+
+/// Transport settings for a tunnel. See [`super::tunnel`].
+fn tunnel_config(TunnelPath { packet_max, is_alias }: TunnelPath) -> Arc<TransportConfig> {
+    let mut config = transport_config(is_alias);
     let mut confirm = quinn::AckFrequencyConfig::default();
     confirm.ack_eliciting_threshold(VarInt::from_u32(CONFIRM_EVERY));
     let mut tries = quinn::MtuDiscoveryConfig::default();
-    tries.upper_bound(largest_to(address)).interval(TUNNEL_MTU_EVERY);
+    tries.upper_bound(packet_max).interval(TUNNEL_MTU_EVERY);
     config
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
@@ -134,7 +150,7 @@ fn tunnel_config(address: SocketAddr) -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// Server settings for tunnels. [`tunnel_from`] adapts them to the peer's address.
+/// Server settings for tunnels. [`tunnel_from`] adapts them to the path.
 pub(super) fn tunnel_server(
     tls: rustls::ServerConfig,
 ) -> Result<ServerConfig, NoInitialCipherSuite> {
@@ -142,39 +158,43 @@ pub(super) fn tunnel_server(
     Ok(ServerConfig::with_crypto(Arc::new(crypto)))
 }
 
-/// Adapts `config` to a tunnel from `address`.
-pub(super) fn tunnel_from(config: &ServerConfig, address: SocketAddr) -> Arc<ServerConfig> {
+/// Adapts `config` to an incoming tunnel.
+pub(super) fn tunnel_from(config: &ServerConfig, path: TunnelPath) -> Arc<ServerConfig> {
     let mut config = config.clone();
-    config.transport_config(tunnel_config(address));
+    config.transport_config(tunnel_config(path));
     Arc::new(config)
 }
 
-/// Client settings for tunnels. [`tunnel_to`] adapts them to the peer's address.
+/// Client settings for tunnels. [`tunnel_to`] adapts them to the path.
 pub(super) fn tunnel_client(
     tls: rustls::ClientConfig,
 ) -> Result<quinn::ClientConfig, NoInitialCipherSuite> {
-    let mut config = client(tls, transport_config())?;
+    let mut config = client(tls, transport_config(false))?;
     config.initial_dst_cid_provider(Arc::new(marked_id));
     Ok(config)
 }
 
-/// Adapts `config` to a tunnel to `address`.
-pub(super) fn tunnel_to(config: &quinn::ClientConfig, address: SocketAddr) -> quinn::ClientConfig {
+/// Adapts `config` to an outgoing tunnel.
+pub(super) fn tunnel_to(config: &quinn::ClientConfig, path: TunnelPath) -> quinn::ClientConfig {
     let mut config = config.clone();
-    config.transport_config(tunnel_config(address));
+    config.transport_config(tunnel_config(path));
     config
 }
 
-/// Creates the endpoint for both directions.
-pub(super) fn bind(
-    identity: &Identity,
+/// Adapts `config` to a connection to an alias.
+pub(super) fn to_alias(config: &quinn::ClientConfig) -> quinn::ClientConfig {
+    let mut config = config.clone();
+    config.transport_config(Arc::new(transport_config(true)));
+    config
+}
+
+/// Server settings for everything but tunnels.
+pub(super) fn server(
     tls: rustls::ServerConfig,
-    listen: SocketAddr,
-    thread: &PacketThread,
-) -> std::io::Result<quinn::Endpoint> {
-    let crypto = QuicServerConfig::try_from(tls).map_err(std::io::Error::other)?;
-    let mut server = ServerConfig::with_crypto(Arc::new(crypto));
-    let mut stranger = transport_config();
+    is_alias: bool,
+) -> Result<ServerConfig, NoInitialCipherSuite> {
+    let mut server = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls)?));
+    let mut stranger = transport_config(is_alias);
     stranger
         .max_concurrent_uni_streams(VarInt::from_u32(STRANGER_STREAMS_MAX))
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_STREAMS_MAX))
@@ -184,6 +204,16 @@ pub(super) fn bind(
         .max_incoming(INCOMING_MAX)
         .incoming_buffer_size(INCOMING_BUFFER)
         .incoming_buffer_size_total(INCOMING_BUFFER_ALL);
+    Ok(server)
+}
+
+/// Creates the endpoint for both directions.
+pub(super) fn bind(
+    identity: &Identity,
+    server: ServerConfig,
+    listen: SocketAddr,
+    thread: &PacketThread,
+) -> std::io::Result<(quinn::Endpoint, Arc<Paths>)> {
     // Key for stateless resets. It stays the same across restarts of the agent, so that peers learn with their first
     // packet that an old connection is gone, and not only after [`IDLE`].
     let key = hmac::Key::new(hmac::HMAC_SHA256, &identity.derived_secret("stateless reset"));
@@ -193,9 +223,24 @@ pub(super) fn bind(
     config.cid_generator(|| Box::new(RandomIds));
     // Largest packet that others may send. quinn allocates sixty-four receive buffers of this size.
     config.max_udp_payload_size(TUNNEL_MTU_MAX).map_err(std::io::Error::other)?;
-    let socket = UdpSocket::bind(listen)?;
+    let socket = match listen.ip().is_unspecified() {
+        true => bind_both_families(listen.port()).or_else(|_| UdpSocket::bind(listen))?,
+        false => UdpSocket::bind(listen)?,
+    };
     widen_buffer(&socket);
-    quinn::Endpoint::new(config, Some(server), socket, thread.runtime())
+    let (runtime, secret) = (thread.runtime(), identity.derived_secret("path probes"));
+    let paths = Arc::new(Paths::new(runtime.wrap_udp_socket(socket)?, identity.host(), secret)?);
+    let socket = Arc::clone(&paths);
+    Ok((quinn::Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)?, paths))
+}
+
+/// Listens on all IPv4 and IPv6 addresses. Fails if the kernel has no IPv6 support.
+fn bind_both_families(port: u16) -> std::io::Result<UdpSocket> {
+    let (family, flags) = (AddressFamily::INET6, SocketFlags::CLOEXEC);
+    let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, None)?;
+    sockopt::set_ipv6_v6only(&socket, false)?;
+    rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))?;
+    Ok(socket.into())
 }
 
 /// Enlarges the socket's receive buffer, so that probes are not lost during a burst.
@@ -211,7 +256,7 @@ fn widen_buffer(socket: &UdpSocket) {
 pub(super) fn client_config(
     tls: rustls::ClientConfig,
 ) -> Result<quinn::ClientConfig, NoInitialCipherSuite> {
-    client(tls, transport_config())
+    client(tls, transport_config(false))
 }
 
 fn client(
@@ -224,22 +269,18 @@ fn client(
     Ok(config)
 }
 
-/// Makes one connection attempt with `config`.
-pub(super) fn attempt(
+/// Starts a handshake and waits for its result.
+pub(super) async fn attempt(
     endpoint: &quinn::Endpoint,
-    config: &quinn::ClientConfig,
+    config: quinn::ClientConfig,
     host: &HostId,
     address: SocketAddr,
-) -> BoxFuture<'static, Result<Connection, ConnectionError>> {
-    let connecting = endpoint.connect_with(config.clone(), address, &name_of(host));
-    Box::pin(async move {
-        let connecting = connecting.map_err(|error| {
-            tracing::debug!(%address, %error, "cannot dial");
-            ConnectionError::LocallyClosed
-        })?;
-        let limit = tokio::time::timeout(ATTEMPT, connecting);
-        limit.await.unwrap_or(Err(ConnectionError::TimedOut))
-    })
+) -> Result<Connection, ConnectionError> {
+    let connecting = endpoint.connect_with(config, address, &name_of(host)).map_err(|error| {
+        tracing::debug!(%address, %error, "cannot dial");
+        ConnectionError::LocallyClosed
+    });
+    connecting?.await
 }
 
 /// Returns an unpredictable id.

@@ -7,7 +7,8 @@
 //! 2. [`token`]: the text that lets one host or operator join. [`tokens`]: the issuer's list of them.
 //! 3. [`store`]: state that survives a restart. [`state_key`] finds the key for its [`encryption`]. [`audit`]: who
 //!    changed what on this host.
-//! 4. [`tls`]: authentication and authorization. [`endpoint`]: QUIC limits.
+//! 4. [`tls`]: authentication and authorization. [`endpoint`]: QUIC limits, with [`congestion`] control. [`paths`]:
+//!    the way to each member, through routers and relays. [`dial`] connects on them.
 //! 5. [`transport`]: messages, requests and streams to a host by id. [`peer`] dials, [`connection`] reads; [`incoming`]
 //!    is passed to the agent, and [`codes`] are the reasons for closing.
 //! 6. [`mod@join`]: both sides of joining, for hosts and operators.
@@ -27,11 +28,14 @@ mod audit;
 pub mod store;
 mod tokens;
 
+mod congestion;
 mod endpoint;
+mod paths;
 mod tls;
 
 mod codes;
 mod connection;
+mod dial;
 mod incoming;
 mod peer;
 mod stream;
@@ -62,6 +66,7 @@ pub use incoming::{Caller, Incoming};
 pub use join::{Enrolled, JoinAsk, JoinError, JoinHello, JoinRefused, Joined, enrol, join};
 pub use key_files::write_private;
 pub use notice::ask_removed;
+pub use paths::{Path, Paths, Route};
 pub use peer::{QUEUE_BYTES_MAX, QUEUE_MAX};
 pub use remote::{Remote, RemoteError, answering};
 pub use state_key::{StateKeyError, state_encryption};

@@ -10,16 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use quinn::{Connection, ConnectionError, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::codes::{SUPERFLUOUS, refuses};
 use super::connection::{Link, LinkError};
-use super::endpoint;
 use super::transport::{Shared, TransportError};
 use muster_core::model::HostId;
 
@@ -145,6 +144,11 @@ impl Peer {
     #[cfg(test)]
     pub(super) fn is_alone(&self) -> bool {
         self.state().links.is_empty()
+    }
+
+    /// Returns all connections.
+    pub(super) fn connections(&self) -> Vec<Connection> {
+        self.state().links.iter().map(|link| link.connection.clone()).collect()
     }
 
     /// Closes all connections.
@@ -314,7 +318,7 @@ impl Shared {
         let mut attempts = FuturesUnordered::new();
         let mut pause = PAUSE_MIN;
         while let Some(address) = peer.wanted() {
-            attempts.push(endpoint::attempt(&self.endpoint, &self.dial, &peer.host, address));
+            attempts.push(self.connect(&peer.host, address, |at| self.member_config(at)).boxed());
             match round(&mut attempts, &mut news, Instant::now() + pause).await {
                 Round::Connected(connection) => {
                     let link = Link::new(connection, peer.host.clone(), self.me.clone());
@@ -375,13 +379,14 @@ impl Shared {
         message: Outgoing,
         _permit: OwnedSemaphorePermit,
     ) {
-        let address = link.connection.remote_address();
         match tokio::time::timeout(DELIVERY, link.message(message.bytes.clone())).await {
             Ok(Ok(())) => {}
             Ok(Err(LinkError::Lost(_))) if !message.again => {
                 // Messages may be delivered twice. Receivers handle duplicates.
-                let address = peer.state().address.unwrap_or(address);
-                self.enqueue(&peer, address, Outgoing { again: true, ..message });
+                let address = peer.state().address;
+                if let Some(address) = address {
+                    self.enqueue(&peer, address, Outgoing { again: true, ..message });
+                }
             }
             Ok(Err(error)) => tracing::debug!(peer = %peer.host, ?error, "message lost"),
             Err(_) => tracing::debug!(
@@ -400,7 +405,7 @@ enum Round {
 
 /// Waits until an attempt succeeds or is rejected, the peer connects by itself, or the timeout expires.
 async fn round(
-    attempts: &mut FuturesUnordered<BoxFuture<'static, Result<Connection, ConnectionError>>>,
+    attempts: &mut FuturesUnordered<BoxFuture<'_, Result<Connection, ConnectionError>>>,
     news: &mut watch::Receiver<News>,
     until: Instant,
 ) -> Round {

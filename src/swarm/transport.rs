@@ -22,6 +22,7 @@ use super::endpoint::{self, INCOMING_MAX};
 use super::identity::Identity;
 use super::incoming::Incoming;
 use super::join::Issuer;
+use super::paths::{Paths, is_alias};
 use super::peer::{Outgoing, Peer};
 use super::stream::{RecvStream, SendStream};
 use super::thread::PacketThread;
@@ -147,6 +148,7 @@ pub struct Transport {
 pub(super) struct Shared {
     pub(super) me: HostId,
     pub(super) endpoint: quinn::Endpoint,
+    pub(super) paths: Arc<Paths>,
     pub(super) thread: PacketThread,
     pub(super) dial: quinn::ClientConfig,
     pub(super) supervisor: Supervisor,
@@ -160,6 +162,7 @@ pub(super) struct Shared {
     pub(super) tunnels: Open,
     pub(super) dial_tunnel: quinn::ClientConfig,
     take_tunnels: Arc<quinn::ServerConfig>,
+    take_aliases: Arc<quinn::ServerConfig>,
     handshakes: Arc<Semaphore>,
     trust: watch::Sender<Trust>,
 }
@@ -194,6 +197,8 @@ impl Transport {
             clock: clock.clone(),
         };
         let server = tls::server(&ground).map_err(unusable)?;
+        let take_aliases = endpoint::server(server.clone(), true).map_err(unusable)?;
+        let server = endpoint::server(server, false).map_err(unusable)?;
         let dial = tls::client(&ground, ALPN_MEMBER).map_err(unusable)?;
         let dial_tunnel = tls::client(&ground, ALPN_TUNNEL).map_err(unusable)?;
         let take_tunnels = tls::tunnel_server(&ground).map_err(unusable)?;
@@ -203,12 +208,13 @@ impl Transport {
         let thread = PacketThread::start();
         let bound = thread
             .and_then(|thread| Ok((endpoint::bind(&identity, server, listen, &thread)?, thread)));
-        let (endpoint, thread) =
+        let ((endpoint, paths), thread) =
             bound.map_err(|cause| TransportError::Bind { address: listen, cause })?;
         let (incoming, inbox) = mpsc::channel(QUEUE);
         let shared = Arc::new(Shared {
             me: identity.host().clone(),
             endpoint,
+            paths,
             thread,
             dial,
             supervisor: supervisor.clone(),
@@ -222,10 +228,18 @@ impl Transport {
             tunnels: Open::default(),
             dial_tunnel,
             take_tunnels: Arc::new(take_tunnels),
+            take_aliases: Arc::new(take_aliases),
             handshakes: Arc::new(Semaphore::new(INCOMING_MAX)),
             trust,
         });
         supervisor.spawn_until_stop("accept", Arc::clone(&shared).accept());
+        supervisor.spawn_until_stop("outdated connections", Arc::clone(&shared).close_outdated());
+        supervisor.spawn_until_stop("losses", Arc::clone(&shared).forget_old_losses());
+        {
+            // On that thread, probes are not delayed by a busy agent.
+            let _on = shared.thread.handle().enter();
+            supervisor.spawn_until_stop("paths", Arc::clone(&shared.paths).run());
+        }
         let stop = supervisor.stop_token();
         let ending = shared.endpoint.clone();
         supervisor.spawn("farewell", async move {
@@ -394,7 +408,7 @@ fn failed(address: SocketAddr, error: LinkError) -> TransportError {
 }
 
 impl Shared {
-    fn peers(&self) -> std::sync::MutexGuard<'_, BTreeMap<HostId, Arc<Peer>>> {
+    pub(super) fn peers(&self) -> std::sync::MutexGuard<'_, BTreeMap<HostId, Arc<Peer>>> {
         // A panic leaves no partial state in the map.
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -425,6 +439,7 @@ impl Shared {
         let shared = Arc::clone(self);
         let reader = Reader {
             link: Arc::clone(link),
+            paths: Arc::clone(&self.paths),
             incoming: self.incoming.clone(),
             supervisor: self.supervisor.clone(),
         };
@@ -434,6 +449,9 @@ impl Shared {
             let reason = reader.run(move || adopting.0.adopt(&adopting.1, &adopting.2)).await;
             tracing::debug!(peer = %link.peer, %reason, "connection ended");
             peer.forget(&link);
+            if reason == quinn::ConnectionError::Reset {
+                shared.test_tunnels(&link.peer);
+            }
             if tells_of_removal(&reason) {
                 // This only fails when the agent is stopping.
                 let _ = shared.incoming.send(Incoming::Removed { by: link.peer.clone() }).await;
@@ -461,7 +479,10 @@ impl Shared {
     async fn handshake(self: Arc<Self>, incoming: quinn::Incoming, permit: OwnedSemaphorePermit) {
         let address = incoming.remote_address();
         let accepted = if tunnel::is_marked(&incoming) {
-            incoming.accept_with(endpoint::tunnel_from(&self.take_tunnels, address))
+            let path = self.tunnel_path(address);
+            incoming.accept_with(endpoint::tunnel_from(&self.take_tunnels, path))
+        } else if is_alias(address) {
+            incoming.accept_with(Arc::clone(&self.take_aliases))
         } else {
             incoming.accept()
         };

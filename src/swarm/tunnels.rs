@@ -2,11 +2,13 @@
 
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use quinn::Connection;
 
 use super::codes::{BUSY, REFUSED, refuses};
 use super::endpoint;
 use super::incoming::Incoming;
+use super::paths::is_alias;
 use super::transport::{Shared, Transport, TransportError};
 use super::tunnel::Tunnel;
 use muster_core::model::HostId;
@@ -31,8 +33,8 @@ impl Transport {
     /// `Unreachable` after four seconds; `Refused` if one side rejects the other.
     pub async fn tunnel(&self, to: &HostId, address: SocketAddr) -> Result<Tunnel, TransportError> {
         let shared = &self.shared;
-        let config = endpoint::tunnel_to(&shared.dial_tunnel, address);
-        let connected = endpoint::attempt(&shared.endpoint, &config, to, address).await;
+        let config = |at| endpoint::tunnel_to(&shared.dial_tunnel, shared.tunnel_path(at));
+        let connected = shared.connect(to, address, config).await;
         let connection = connected.map_err(|error| match refuses(&error) {
             true => TransportError::Refused { address, cause: error.into() },
             false => TransportError::Unreachable { address },
@@ -55,6 +57,16 @@ impl Shared {
             return None;
         }
         Some(Tunnel { peer, connection })
+    }
+
+    /// Sends an empty packet through the tunnels to a member whose agent may have restarted. The new agent then resets
+    /// them, long before the next keep-alive.
+    pub(super) fn test_tunnels(&self, peer: &HostId) {
+        let tunnels = self.tunnels.connections(|id| id == peer).into_iter();
+        for tunnel in tunnels.filter(|tunnel| is_alias(tunnel.remote_address())) {
+            // It may be closed already.
+            let _ = tunnel.send_datagram(Bytes::new());
+        }
     }
 
     /// Passes a tunnel opened by a member to the agent. TLS has verified the certificate.

@@ -44,14 +44,20 @@ pub(super) fn attachments(scope: &mut Scope<'_>) -> BTreeMap<NetworkName, Attach
     let mut joined: BTreeMap<NetworkName, Attachment> = BTreeMap::new();
     for (key, attachment) in &scope.service.networks {
         let aliases = attachment.aliases.iter().chain(&container_name);
-        let attached = Attachment { aliases: unique(aliases), fixed: addresses::fixed(attachment) };
+        let (fixed, ipv6) = (addresses::fixed(attachment), has_ipv6(scope.project, key));
+        let attached = Attachment { aliases: unique(aliases), fixed, ipv6 };
         joined.insert(NetworkName::new(key), attached);
     }
     if joined.is_empty() {
         let aliases = unique(container_name.iter());
-        joined.insert(NetworkName::new(DEFAULT), Attachment { aliases, fixed: None });
+        let ipv6 = has_ipv6(scope.project, DEFAULT);
+        joined.insert(NetworkName::new(DEFAULT), Attachment { aliases, fixed: None, ipv6 });
     }
     joined
+}
+
+fn has_ipv6(project: &Project, network: &str) -> bool {
+    project.networks.get(network).is_some_and(|network| network.enable_ipv6 == Some(true))
 }
 
 fn unique<'a>(aliases: impl Iterator<Item = &'a String>) -> Vec<String> {
@@ -142,7 +148,7 @@ pub(super) fn joined(
         }
         if network.enable_ipv4 == Some(false) {
             let path = format!("networks.{key}.enable_ipv4");
-            notes.add(path, Verdict::Ignored, "networks are IPv4 only", "remove it");
+            notes.add(path, Verdict::Ignored, "all networks have IPv4 addresses", "remove it");
         }
         let own = format!("{}_{key}", project.name);
         let (name, shared) = match (network.external, network.name.as_str()) {
@@ -153,7 +159,8 @@ pub(super) fn joined(
             (false, name) => (name.to_owned(), None),
         };
         let (internal, labels) = (network.internal, network.labels.clone());
-        specs.insert(key.clone(), NetworkSpec { name, internal, labels, shared });
+        let ipv6 = has_ipv6(project, key.as_str());
+        specs.insert(key.clone(), NetworkSpec { name, internal, labels, shared, ipv6 });
     }
     specs
 }

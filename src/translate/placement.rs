@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::devices;
 use super::scope::Scope;
-use muster_core::model::{Constraint, Placement};
+use muster_core::model::{Constraint, Placement, ZONE_ATTRIBUTE};
 
 /// Attributes of a host, besides labels.
-const ATTRIBUTES: [&str; 4] =
-    ["node.id", "node.hostname", "node.platform.os", "node.platform.arch"];
+const ATTRIBUTES: [&str; 5] =
+    ["node.id", "node.hostname", ZONE_ATTRIBUTE, "node.platform.os", "node.platform.arch"];
 /// Prefixes for labels of hosts and of their Docker Engine.
 const LABELS: [&str; 2] = ["node.labels.", "engine.labels."];
 

@@ -62,6 +62,8 @@ impl Host {
             metrics: None,
             keep_images: None,
             keep_logs: KeepLogs::default(),
+            image_rate: None,
+            port_mapping: false,
         };
         let host = Self {
             sandbox,

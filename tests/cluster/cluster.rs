@@ -67,7 +67,12 @@ impl Cluster {
 
     /// Starts the agent of a host and waits until it answers.
     pub(crate) fn start_agent(&self, host: &str) {
-        self.spawn_in(host, "agent", Path::new("/"), &[MUSTER, "agent"]);
+        self.start_agent_with(host, &[]);
+    }
+
+    /// The same with options for the agent.
+    pub(crate) fn start_agent_with(&self, host: &str, options: &[&str]) {
+        self.spawn_in(host, "agent", Path::new("/"), &[&[MUSTER, "agent"], options].concat());
         wait_for(&format!("the agent of {host} answers"), SOON, || {
             self.exec(host, &["test", "-S", "/run/muster.sock"]).code == 0
                 && !self.muster(host, &["nodes"]).stderr.contains("/run/muster.sock")

@@ -106,6 +106,12 @@ impl Lab {
         run(self.script("lab.sh").args(arguments)).success()
     }
 
+    /// A subcommand of `routers.sh` that must succeed.
+    #[track_caller]
+    pub(crate) fn routers(&self, arguments: &[&str]) -> String {
+        run(self.script("routers.sh").args(arguments)).success()
+    }
+
     /// Runs a program in a host.
     pub(crate) fn exec(&self, host: &str, command: &[&str]) -> Ended {
         self.exec_in(host, self.folder.path(), command)

@@ -12,6 +12,7 @@ readonly NEEDS=(
   dockerd:docker.io containerd:containerd runc:runc docker:docker.io
   debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
   bindfs:bindfs rsync:rsync sshd:openssh-server openssl:openssl
+  miniupnpd:miniupnpd-nftables pip3:python3-pip
 )
 readonly POLICY=/usr/sbin/policy-rc.d
 

@@ -431,7 +431,7 @@ pub(crate) fn intent_b() -> NetworkIntent {
 /// The host at an address.
 pub(crate) fn next_hop(address: &str) -> NextHop {
     let listens = SocketAddr::new(address.parse().unwrap(), 7400);
-    NextHop { host: HostId::new(address), address: listens, own_addresses: None }
+    NextHop { host: HostId::new(address), address: listens, own_addresses: None, contact: None }
 }
 
 fn intent(subnet: &str, other: &str, through: &str) -> NetworkIntent {

@@ -757,6 +757,7 @@ fn kind(event: &Event) -> &'static str {
         Event::Stored(_) => "stored",
         Event::Frozen(_) | Event::BackedUp(_) => "backup",
         Event::Paused(_) | Event::Standby(_) | Event::Promoted(..) => "standby",
+        Event::Located(..) => "located",
     }
 }
 

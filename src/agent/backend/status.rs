@@ -27,13 +27,14 @@ impl<E: Engine> Agent<E> {
                 removed_from: was,
             });
         };
-        let hosts_alive = cluster.core.look(|core| alive(core).len() as u32).await?;
+        let look = cluster.core.look(|core| (alive(core).len() as u32, core.facts().address));
+        let (hosts_alive, address) = look.await?;
         Ok(Status {
             version,
             name: cluster.settings.name.clone(),
             host: Some(cluster.host.clone()),
             cluster: Some(cluster.identity.cluster().to_owned()),
-            address: Some(cluster.settings.advertise),
+            address: Some(address),
             subnet: Some(cluster.settings.subnet),
             pool: Some(cluster.settings.pool),
             overlay: Some(cluster.settings.overlay),

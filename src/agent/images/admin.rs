@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::ImageRequest;
 use super::cleanup::needed;
 use super::pulled;
 use super::transfer::{Counter, Receiver, Source};
@@ -12,6 +13,7 @@ use crate::agent::audit::Changed;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::logins::login;
+use crate::agent::progress::Progress;
 use crate::agent::rpc::{Answer, Request};
 use crate::agent::submit::not_in_registry;
 use crate::api::{
@@ -20,7 +22,8 @@ use crate::api::{
 };
 use crate::docker::{Engine, EngineError};
 use crate::logic::core::Core;
-use crate::model::{AppName, LocalImage, normal_reference};
+use crate::logic::operation::OperationId;
+use crate::model::{AppName, LocalImage, PullPolicy, normal_reference};
 
 /// Timeout for requests to other hosts. Docker is slow to compute the sizes of images and to remove large ones.
 const ASK: Duration = Duration::from_secs(60);
@@ -84,6 +87,28 @@ impl<E: Engine> Images for Agent<E> {
 fn refused(error: &EngineError) -> ApiError {
     let (message, hint) = not_in_registry(error);
     ApiError::user(message).hint(hint)
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Returns once an image is on this host, for purposes other than starting a replica.
+    ///
+    /// # Errors
+    ///
+    /// Why the image is not available.
+    pub(in crate::agent) async fn fetch_image(
+        &self,
+        image: &str,
+        policy: PullPolicy,
+    ) -> Result<(), String> {
+        let (reference, wanted) = (image.to_owned(), image.to_owned());
+        let sources = self.core.look(move |core| core.view().image_sources(&wanted)).await;
+        let sources = sources.map_err(|error| error.message)?;
+        let login = login(&self.core, image).await;
+        // The core ignores the progress of an unknown operation.
+        let progress = Progress { id: OperationId(0), core: self.core.clone() };
+        let request = ImageRequest { reference, policy, sources, login };
+        self.images.fetch(request, &progress).await.map_err(|failure| failure.reason)
+    }
 }
 
 impl<E: Engine> Agent<E> {
@@ -194,8 +219,9 @@ impl<E: Engine> Agent<E> {
         let mut failure = ApiError::user(format!("no live host has image `{image}`"))
             .hint("build it with `muster build`");
         cluster.managed.note(&reference).await;
-        for (host, address) in sources {
-            let source = Source { transport: &cluster.transport, host: &host, address };
+        for (host, address) in super::nearest_first(&sources, &cluster.transport.paths().all()) {
+            let (transport, limit) = (&cluster.transport, &cluster.images.limit);
+            let source = Source { transport, host, address: *address, limit };
             match receiver.fetch(&source).await {
                 Ok(()) => return Ok(()),
                 Err(error) => failure = ApiError::cluster(error.reason),

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::rate::RateLimit;
 use crate::agent::rpc::{Header, Outcome, decode, encode};
 use crate::docker::{BoxStream, Engine, EngineError, ImageExport, ImageOutline, stream_of};
 use crate::logic::operation::Failure;
@@ -45,6 +46,7 @@ pub(super) struct Source<'s> {
     pub(super) transport: &'s Transport,
     pub(super) host: &'s HostId,
     pub(super) address: SocketAddr,
+    pub(super) limit: &'s RateLimit,
 }
 
 /// Why a transfer failed.
@@ -118,7 +120,7 @@ impl<E: Engine> Receiver<'_, E> {
             let header = Header::Image { reference: self.reference.to_owned(), by_layer };
             let opened = source.transport.open(source.host, source.address, encode(&header)).await;
             let (send, receive) = opened.map_err(|error| Failure::from(error.to_string()))?;
-            let broken = match self.receive(send, receive).await {
+            let broken = match self.receive(send, source.limit.apply(receive)).await {
                 Ok(()) if self.engine.image(self.reference).await?.is_some() => return Ok(()),
                 Ok(()) => Broken::Incomplete("the transferred archive was incomplete".to_owned()),
                 Err(broken) => broken,

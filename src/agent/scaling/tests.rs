@@ -75,6 +75,7 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
             health: Health::None,
             addresses: [("shop_default".to_owned(), [10, 208, 0, n].into())].into(),
             image: String::new(),
+            ipv6: BTreeMap::new(),
         });
         let seen = Observation { containers: containers.collect(), ..Observation::default() };
         handle(&mut core, 4, Event::Observed(seen));

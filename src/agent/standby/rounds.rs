@@ -22,7 +22,7 @@ use crate::docker::Engine;
 use crate::doctor::space_of;
 use crate::logic::core::{Core, Event, StandbyNews};
 use crate::logic::standby::work::{Former, Order, Work, work};
-use crate::model::{StandbyCopy, WallSeconds};
+use crate::model::{PullPolicy, StandbyCopy, WallSeconds};
 use crate::swarm::RecvStream;
 
 /// How often this host checks what it has to do.
@@ -96,7 +96,8 @@ fn log(reason: &str) {
 /// Updates a copy. Returns its name and when it is due again.
 async fn round<E: Engine>(cluster: Arc<Cluster<E>>, order: Order) -> (String, Instant) {
     let begun = Instant::now();
-    let pause = match cluster.update_copy(&order).await {
+    let (updated, ()) = tokio::join!(cluster.update_copy(&order), cluster.fetch_images(&order));
+    let pause = match updated {
         Ok(()) => order.every,
         Err(reason) => {
             tracing::warn!(copy = order.name, reason, "cannot update a standby copy");
@@ -107,6 +108,20 @@ async fn round<E: Engine>(cluster: Arc<Cluster<E>>, order: Order) -> (String, In
 }
 
 impl<E: Engine> Cluster<E> {
+    /// Fetches the images that a takeover needs. One that was built from the project may only be on the other host.
+    async fn fetch_images(&self, order: &Order) {
+        for image in &order.images {
+            if let Err(reason) = self.fetch_image(image, PullPolicy::Never).await {
+                tracing::warn!(
+                    copy = order.name,
+                    image,
+                    reason,
+                    "cannot fetch an image for a standby copy"
+                );
+            }
+        }
+    }
+
     /// Reports copies that were completed just before the last agent ended.
     async fn recover_copies(&self) -> Result<(), String> {
         let engine = &*self.engine;

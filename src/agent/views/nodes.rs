@@ -16,6 +16,8 @@ pub fn nodes(core: &Core) -> Vec<Node> {
             id: (*id).clone(),
             name: host.facts.name.clone(),
             address: host.facts.address,
+            zone: host.zone.map(str::to_owned),
+            route: None,
             liveness: host.liveness,
             availability: host.availability(),
             subnet: Some(host.facts.subnet),

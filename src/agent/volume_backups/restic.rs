@@ -21,12 +21,8 @@ use self::output::{Ended, Output, Summary};
 use super::settings::{missing, read};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::images::ImageRequest;
-use crate::agent::logins::login;
-use crate::agent::progress::Progress;
 use crate::api::ApiError;
 use crate::docker::{Console, CreateContainer, Engine, Said};
-use crate::logic::operation::OperationId;
 use crate::logic::volume_backup::Source;
 use crate::model::{
     BackupSettings, ContainerSpec, Generation, HealthSpec, Mount, MountSource, PullPolicy,
@@ -239,17 +235,8 @@ impl<'r, E: Engine> Restic<'r, E> {
     }
 
     async fn fetch_image(&self) -> Result<(), ResticError> {
-        let Self { cluster, settings, .. } = self;
-        let reference = settings.image.clone();
-        let image = reference.clone();
-        let sources = cluster.core.look(move |core| core.view().image_sources(&image)).await;
-        let sources = sources.map_err(|error| ResticError::NotRun(error.message))?;
-        let login = login(&cluster.core, &reference).await;
-        let request = ImageRequest { reference, policy: PullPolicy::Missing, sources, login };
-        // The core ignores the progress of an unknown operation.
-        let progress = Progress { id: OperationId(0), core: cluster.core.clone() };
-        let fetched = cluster.images.fetch(request, &progress).await;
-        fetched.map_err(|failure| ResticError::NotRun(failure.reason))
+        let fetched = self.cluster.fetch_image(&self.settings.image, PullPolicy::Missing).await;
+        fetched.map_err(ResticError::NotRun)
     }
 
     async fn run_once(&self, call: &Call) -> Result<Ended, ResticError> {

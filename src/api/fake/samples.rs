@@ -55,5 +55,14 @@ pub fn detail(replicas: Vec<ReplicaView>, services: Vec<ServiceView>) -> AppDeta
         coordinator: None,
     };
     let (settled, started, failed) = (false, false, false);
-    AppDetail { summary, replicas, services, settled, started, watched_ms: None, failed }
+    AppDetail {
+        summary,
+        replicas,
+        services,
+        settled,
+        started,
+        watched_ms: None,
+        failed,
+        warnings: Vec::new(),
+    }
 }

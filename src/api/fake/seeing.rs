@@ -43,6 +43,7 @@ pub(super) fn network() -> NetworkReport {
         let found = Found {
             paths: paths.map(|other| path(other, other != last)).collect(),
             resolver: resolver(index),
+            router: None,
         };
         let dead = index == last;
         HostPaths {
@@ -72,6 +73,7 @@ fn path(to: usize, answers: bool) -> PathReport {
         packets_error: None,
         mtu: answers.then_some(1_434),
         tunnel: Some(tunnel(answers)),
+        route: None,
     }
 }
 

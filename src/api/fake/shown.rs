@@ -47,6 +47,8 @@ pub(super) fn node(index: usize) -> Node {
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         labels: BTreeMap::new(),
         this: index == 0,
+        route: None,
+        zone: None,
     }
 }
 
@@ -204,7 +206,16 @@ pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
     let settled = step > 0 && replicas.iter().all(is_up);
     let failed = replicas.iter().any(|replica| replica.phase == Some(Phase::Failed));
     let started = step > 0 && replicas.iter().all(|one| is_up(one) || has_started(one));
-    AppDetail { summary, replicas, services, settled, started, watched_ms: None, failed }
+    AppDetail {
+        summary,
+        replicas,
+        services,
+        settled,
+        started,
+        watched_ms: None,
+        failed,
+        warnings: Vec::new(),
+    }
 }
 
 fn has_started(replica: &ReplicaView) -> bool {

@@ -59,6 +59,8 @@ fn node(name: &str, liveness: Liveness) -> Node {
         agent_version: "0.1.0".to_owned(),
         labels: Default::default(),
         this: false,
+        route: None,
+        zone: None,
     }
 }
 

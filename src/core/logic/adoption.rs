@@ -168,6 +168,7 @@ mod tests {
             request: 0,
             own_data: false,
             past: Default::default(),
+            ipv6: BTreeMap::new(),
         }
     }
 

@@ -331,7 +331,11 @@ impl Core {
             Event::Knocked { host, answered } => {
                 self.membership.handle_knock(now.moment, &host, answered);
             }
-            Event::Facts(facts) => self.facts = *facts,
+            Event::Facts(facts) => self.facts = self.located(*facts),
+            Event::Located(address, location) => {
+                (self.facts.address, self.facts.location) = (address, *location);
+                self.membership.set_address(address);
+            }
             Event::Observed(observation) => {
                 self.observed = true;
                 self.machine.handle_observed(observation);
@@ -385,6 +389,11 @@ impl Core {
             Event::Promoted(volume, host) => self.promote(volume, host),
             Event::BackedUp(report) => self.say(RecordKey::Backups, &Fact::Backups(report), out),
         }
+    }
+
+    /// Adds what [`Event::Located`] has reported to the facts that the engine's observer reports.
+    fn located(&self, facts: HostFacts) -> HostFacts {
+        HostFacts { address: self.facts.address, location: self.facts.location.clone(), ..facts }
     }
 
     fn stamp(&self, now: Now) -> Stamp {

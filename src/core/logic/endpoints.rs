@@ -1,16 +1,17 @@
 //! Determines the network configuration of this host from plans and the reported status of replicas. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 
 use super::sites::sites;
 use super::targets::{deployment_of, deployments_of, spec_of};
 use super::view::ClusterView;
+use super::zones::prefer_nearby;
 use crate::model::{
     Affinity, AppName, Assignment, Deployment, NetworkBlock, NetworkIntent, NetworkName, NextHop,
-    Plan, PortMode, Published, PublishedPort, Run, ServiceName,
+    Plan, PortMode, Published, PublishedPort, Run, ServiceName, ipv6_address,
 };
 
 /// Returns the desired network configuration of this host.
@@ -21,6 +22,7 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
             host: (*id).clone(),
             address: host.facts.address,
             own_addresses: host.facts.own_addresses.clone(),
+            contact: host.facts.location.contact.clone(),
         };
         (host.facts.subnet, hop)
     });
@@ -29,20 +31,40 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
         planned.map(|(app, plan)| (*app, *plan, deployments_of(view.state, plan))).collect();
     let networks = Networks::of(view);
     let containers = containers(view);
+    let by_client = by_client(&apps);
     NetworkIntent {
         pool: view.pool,
         subnet,
         routes: routes.collect(),
-        services: services(view),
+        services: services(view, &by_client),
         fixed: fixed(&apps, &networks, subnet, &containers),
-        by_client: by_client(&apps),
+        by_client,
         published: published(view, &apps),
         networks: networks.blocks.into_values().collect(),
         ways_out: ways_out(view, &containers),
         containers,
         former_resolvers: BTreeSet::new(),
+        ipv6: ipv6_addresses(view),
         sites: sites(view, &apps),
     }
+}
+
+/// See [`NetworkIntent::ipv6`].
+pub(super) fn ipv6_addresses(view: &ClusterView<'_>) -> BTreeMap<Ipv4Addr, Ipv6Addr> {
+    let mut all = BTreeMap::new();
+    if !view.hosts.get(view.me).is_some_and(|me| me.facts.ipv6) {
+        return all;
+    }
+    for plan in view.plans.values() {
+        let Some(revision) = view.state.revision(&plan.app, &plan.revision) else { continue };
+        let has_ipv6 = |network| revision.networks.get(network).is_some_and(|spec| spec.ipv6);
+        let services = plan.addresses.iter().filter(|item| has_ipv6(&item.network));
+        all.extend(services.map(|item| (item.address, ipv6_address(item.address))));
+    }
+    // Replicas on a dead host may still be endpoints.
+    let statuses = view.state.facts().filter_map(|(_, _, fact)| fact.as_replicas());
+    all.extend(statuses.flatten().flat_map(|status| &status.ipv6));
+    all
 }
 
 /// Returns the addresses of each container of this host.
@@ -184,27 +206,39 @@ pub fn ready<'v>(
 /// Returns the endpoints for connections to a service: its ready replicas on hosts that this one can reach. If there
 /// are none, returns those that were ready last. Their packets may be lost, but clients repeat them until the host is
 /// back or another replica is ready, while many would give up after a refusal.
+///
+/// Nearby replicas are preferred, except with affinity: a client must find its replica through any host.
 pub(super) fn endpoints<'v>(
     view: &'v ClusterView<'_>,
     app: &'v AppName,
     service: &'v ServiceName,
     network: &'v NetworkName,
+    affinity: Affinity,
 ) -> Vec<(&'v Assignment, Ipv4Addr)> {
     let ready = ready(view, app, service, network).filter(|(a, _)| view.reaches(&a.host));
     let ready: Vec<_> = ready.collect();
     if !ready.is_empty() {
-        return ready;
+        return match affinity {
+            Affinity::None => prefer_nearby(view, ready, |(assignment, _)| &assignment.host),
+            Affinity::Client => ready,
+        };
     }
     let copies = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
     let silent = copies.filter(|a| view.served(a));
     silent.filter_map(|a| Some((a, *view.last_status(a)?.addresses.get(network)?))).collect()
 }
 
-fn services(view: &ClusterView<'_>) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
+fn services(
+    view: &ClusterView<'_>,
+    by_client: &BTreeSet<Ipv4Addr>,
+) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
     let mut services = BTreeMap::new();
     for (app, plan) in &view.plans {
         for item in &plan.addresses {
-            let endpoints = endpoints(view, app, &item.service, &item.network).into_iter();
+            let stays = by_client.contains(&item.address);
+            let affinity = if stays { Affinity::Client } else { Affinity::None };
+            let endpoints =
+                endpoints(view, app, &item.service, &item.network, affinity).into_iter();
             services.insert(item.address, endpoints.map(|(_, address)| address).collect());
         }
     }
@@ -240,7 +274,8 @@ fn published(view: &ClusterView<'_>, apps: &[App<'_>]) -> BTreeSet<Published> {
             // also uses for the default route.
             let Some(network) = deployment.networks.keys().next() else { continue };
             for port in &deployment.ports {
-                let endpoints = endpoints(view, app, service, network).into_iter();
+                let endpoints =
+                    endpoints(view, app, service, network, deployment.affinity).into_iter();
                 let endpoints: BTreeSet<(Ipv4Addr, u16)> = endpoints
                     .filter(|(a, _)| port.mode == PortMode::Ingress || a.host == *view.me)
                     .map(|(a, address)| (address, target(view, plan, a, port)))

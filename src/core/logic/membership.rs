@@ -267,6 +267,15 @@ impl Membership {
         self.changes += 1;
     }
 
+    /// Changes the address of this host. A higher incarnation makes the others accept it.
+    pub fn set_address(&mut self, address: SocketAddr) {
+        if std::mem::replace(&mut self.my_address, address) != address {
+            self.my_incarnation = self.my_incarnation.saturating_add(1);
+            let me = self.me.clone();
+            self.spread(&me);
+        }
+    }
+
     /// Permanently removes a member. Later information about it is ignored.
     pub fn remove(&mut self, host: &HostId) {
         if !self.removed.insert(host.clone()) {
@@ -581,10 +590,11 @@ impl Membership {
         self.set(now, &news.host, news.incarnation, liveness);
     }
 
-    /// Another member suspects this host: refute this with a higher incarnation.
+    /// Another member suspects this host or has another address for it: refute this with a higher incarnation.
     fn contradict(&mut self, news: &MemberNews) {
+        let is_wrong = news.liveness != Liveness::Alive || news.address != self.my_address;
         if news.incarnation > self.my_incarnation
-            || (news.incarnation == self.my_incarnation && news.liveness != Liveness::Alive)
+            || (news.incarnation == self.my_incarnation && is_wrong)
         {
             self.my_incarnation = news.incarnation.saturating_add(1);
             let me = self.me.clone();

@@ -24,12 +24,14 @@ pub mod chunks;
 pub mod parts;
 mod transfers;
 
+pub mod location;
 pub mod membership;
 pub mod quarantine;
 pub mod state;
 mod suspect;
 pub mod unwritten;
 pub mod view;
+mod zones;
 
 pub mod autoscale;
 pub mod backup;

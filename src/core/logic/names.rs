@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use self::forms::spoken;
 pub use self::forms::{host_form, host_forms, unresolvable};
-use super::endpoints::{Place, common_networks, ready};
+use super::endpoints::{Place, common_networks, ipv6_addresses, ready};
 use super::targets::{deployments_of, spec_of};
 use super::view::ClusterView;
 use crate::model::{
@@ -32,7 +32,7 @@ type Deployments<'a> = BTreeMap<&'a ServiceName, &'a Deployment>;
 
 /// Returns the names for this host's resolver.
 pub fn name_table(view: &ClusterView<'_>) -> NameTable {
-    let mut table = NameTable::default();
+    let mut table = NameTable { ipv6: ipv6_addresses(view), ..NameTable::default() };
     table.suffixes.insert(OWN_SUFFIX.to_owned());
     let common = common_networks(view);
     let here: BTreeMap<&AppName, &Vec<ReplicaStatus>> =

@@ -15,7 +15,7 @@ pub use self::together::{Part, place_together};
 use super::view::{ClusterView, HostView};
 use crate::model::{
     Architecture, Availability, Constraint, Deployment, Filter, HostId, Liveness, Protocol,
-    ReplicaId, Waiting, architecture_of, platform_fits,
+    ReplicaId, Waiting, ZONE_ATTRIBUTE, architecture_of, platform_fits,
 };
 
 /// A scheduling request.
@@ -277,6 +277,7 @@ fn attribute<'v>(name: &str, host: &'v HostId, view: &HostView<'v>) -> Option<&'
         "node.hostname" => Some(&facts.name),
         // Every muster host has the capabilities of a Swarm manager.
         "node.role" => Some("manager"),
+        ZONE_ATTRIBUTE => view.zone,
         "node.platform.os" => platform.next(),
         ARCHITECTURE => platform.nth(1),
         _ => {

@@ -6,7 +6,7 @@ use std::net::SocketAddrV4;
 use super::endpoints::{App, endpoints};
 use super::view::ClusterView;
 use crate::model::{
-    AppName, Assignment, Deployment, HttpUrl, Plan, Route, ServiceName, SiteRoute, Sites,
+    Affinity, AppName, Assignment, Deployment, HttpUrl, Plan, Route, ServiceName, SiteRoute, Sites,
 };
 
 /// Returns the web addresses of all apps.
@@ -38,7 +38,9 @@ fn replicas(
     // As for published ports, any network works.
     let Some(network) = deployment.networks.keys().next() else { return BTreeMap::new() };
     let listens = |of: &Assignment| port.or_else(|| view.last_status(of)?.past.exposes);
-    let all = endpoints(view, app, service, network).into_iter();
+    let is_sticky = deployment.routes.iter().any(|route| route.filters.sticky.is_some());
+    let affinity = if is_sticky { Affinity::Client } else { deployment.affinity };
+    let all = endpoints(view, app, service, network, affinity).into_iter();
     all.filter_map(|(of, address)| {
         Some((of.replica.index, SocketAddrV4::new(address, listens(of)?)))
     })

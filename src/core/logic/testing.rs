@@ -97,6 +97,7 @@ pub fn running(assignment: &Assignment) -> Container {
         farewell: None,
         limits: Limits::default(),
         exposes: None,
+        ipv6: BTreeMap::new(),
     }
 }
 
@@ -385,6 +386,7 @@ impl Cluster {
                 request: 0,
                 own_data: false,
                 past: Past::default(),
+                ipv6: BTreeMap::new(),
             };
             say(&mut status);
             statuses.entry(assignment.host).or_default().push(status);

@@ -8,6 +8,7 @@ use ipnet::Ipv4Net;
 
 use super::membership::Membership;
 use super::state::State;
+use super::zones::zones;
 use crate::model::{
     AppName, Assignment, Availability, Fact, Generation, Health, HostFacts, HostId, HostWanted,
     Liveness, Moment, Phase, Plan, RESOURCE_LABEL, RecordKey, ReplicaId, ReplicaStatus, RunRequest,
@@ -23,6 +24,8 @@ pub struct HostView<'a> {
     pub liveness: Liveness,
     /// Its desired state, if a user has set one.
     pub wanted: Option<&'a HostWanted>,
+    /// Its zone, if it has a label for that or has measured its round trips.
+    pub zone: Option<&'a str>,
 }
 
 impl<'a> HostView<'a> {
@@ -160,7 +163,8 @@ impl<'a> ClusterView<'a> {
             let liveness = last.1;
             match (key, fact) {
                 (RecordKey::Host, Fact::Host(facts)) => {
-                    view.hosts.insert(owner, HostView { facts, liveness, wanted: None });
+                    view.hosts
+                        .insert(owner, HostView { facts, liveness, wanted: None, zone: None });
                 }
                 (_, Fact::Replicas(statuses)) => {
                     let dead = liveness == Liveness::Dead;
@@ -208,6 +212,9 @@ impl<'a> ClusterView<'a> {
             if let Some(host) = view.hosts.get_mut(host) {
                 host.wanted = Some(asked);
             }
+        }
+        for (host, zone) in zones(&view.hosts) {
+            view.hosts.entry(host).and_modify(|host| host.zone = Some(zone));
         }
         view
     }

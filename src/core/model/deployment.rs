@@ -293,7 +293,7 @@ pub struct ReplicaData {
 /// A constraint such as `node.labels.disk == ssd`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// `node.hostname`, `node.id`, `node.role`, `node.platform.os`, `node.platform.arch`,
+    /// `node.hostname`, `node.id`, `node.role`, `node.zone`, `node.platform.os`, `node.platform.arch`,
     /// `node.labels.X`, `engine.labels.X`.
     pub attribute: String,
     /// True for `==`, and false for `!=`.

@@ -2,12 +2,12 @@
 //! the current state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::{Affinity, AppName, HostId, NetworkName, Protocol, Sites};
+use super::{Affinity, AppName, Contact, HostId, NetworkName, Protocol, Sites};
 
 /// The network configuration that a host should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +37,8 @@ pub struct NetworkIntent {
     pub ways_out: BTreeSet<Ipv4Net>,
     /// Former resolver addresses of this host, which older containers still use.
     pub former_resolvers: BTreeSet<Ipv4Addr>,
+    /// The IPv6 addresses of containers and services, by their IPv4 address. Empty if this host needs no IPv6 setup.
+    pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// Web addresses of all apps.
     pub sites: Sites,
 }
@@ -56,6 +58,7 @@ impl NetworkIntent {
             containers: BTreeSet::new(),
             ways_out: BTreeSet::new(),
             former_resolvers: BTreeSet::new(),
+            ipv6: BTreeMap::new(),
             sites: Sites::default(),
         }
     }
@@ -70,6 +73,8 @@ pub struct NextHop {
     pub address: SocketAddr,
     /// See [`HostFacts::own_addresses`](super::HostFacts::own_addresses).
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// How to find a path to it.
+    pub contact: Option<Contact>,
 }
 
 /// How packets between containers on different hosts are transported. The same for the whole cluster.
@@ -120,6 +125,8 @@ pub struct NameTable {
     pub listening: BTreeMap<Scope, BTreeMap<String, BTreeSet<(String, u16)>>>,
     /// Names of addresses, for reverse lookups.
     pub reverse: BTreeMap<Ipv4Addr, String>,
+    /// See [`NetworkIntent::ipv6`].
+    pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// Suffixes for which the resolver is authoritative: `internal` and the names of apps.
     pub suffixes: BTreeSet<String>,
 }

@@ -117,6 +117,9 @@ pub struct Attachment {
     /// there, but no container has this address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fixed: Option<Ipv4Addr>,
+    /// Repeats [`NetworkSpec::ipv6`], so that containers are replaced when it changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
 }
 
 /// A network of an app.
@@ -133,6 +136,9 @@ pub struct NetworkSpec {
     /// Name of the cluster-wide network to which it belongs (`external: true`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,
+    /// Whether its containers also get IPv6 addresses (`enable_ipv6`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
 }
 
 impl NetworkSpec {

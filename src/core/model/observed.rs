@@ -1,7 +1,7 @@
 //! The state of containers as reported by an engine, reduced to what muster needs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,8 @@ pub struct Container {
     pub health: Health,
     /// Its addresses by Docker network name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
+    /// Its IPv6 addresses, by its IPv4 address on the same network.
+    pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// The image reference from which it was created.
     pub image: String,
     /// Last start by the engine's clock in nanoseconds since 1970; 0 means never. Can be used to order containers of

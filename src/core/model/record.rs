@@ -7,8 +7,8 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AppName, Fleet, HostBackups, HostId, HostStandbys, Inventory, Measured, NetworkBlock, Operator,
-    Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest,
+    AppName, Fleet, HostBackups, HostId, HostStandbys, Inventory, Location, Measured, NetworkBlock,
+    Operator, Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest,
 };
 
 /// Version of a record: the boot epoch, then a counter within it. Both only increase.
@@ -210,7 +210,7 @@ pub struct HostWanted {
 pub struct HostFacts {
     /// Name of the host. Normally unique.
     pub name: String,
-    /// UDP address of its agent.
+    /// Current UDP address of its agent.
     pub address: SocketAddr,
     /// Its subnet of the pool, which contains the addresses of its containers and resolver.
     #[serde(rename = "slice")]
@@ -279,6 +279,12 @@ pub struct HostFacts {
     /// source address. `None` if other hosts have to translate the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// Its place in the network.
+    #[serde(default, skip_serializing_if = "Location::is_empty")]
+    pub location: Location,
+    /// Whether its containers get IPv6 addresses on networks with `enable_ipv6`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
     /// Its devices and generic resources.
     #[serde(default, skip_serializing_if = "Inventory::is_empty")]
     pub inventory: Inventory,
@@ -324,6 +330,8 @@ impl HostFacts {
             alerts: true,
             sctp: false,
             own_addresses: None,
+            location: Location::default(),
+            ipv6: false,
             inventory: Inventory::default(),
             authority: None,
             volumes: BTreeSet::new(),

@@ -1,7 +1,7 @@
 //! The status of replicas, as their hosts report it.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,9 @@ pub struct ReplicaStatus {
     /// Its addresses by network.
     #[serde(default)]
     pub addresses: BTreeMap<NetworkName, Ipv4Addr>,
+    /// Its IPv6 addresses, by its IPv4 address on the same network.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// Number of restarts.
     #[serde(default)]
     pub restarts: u32,

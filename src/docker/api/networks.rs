@@ -23,7 +23,7 @@ use super::error::absent_is_none;
 use super::network_names::asked;
 use super::session::{ASK_LIMIT, ApiVersion, Link, MAKE_LIMIT};
 use crate::{CreateNetwork, CreateVolume, EngineError, Labelled, VolumeInfo, label};
-use muster_core::model::Subnets;
+use muster_core::model::{Subnets, ipv6_address, ipv6_subnet};
 
 /// Bridge driver option: name of the Linux bridge.
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
@@ -34,6 +34,8 @@ const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 /// Bridge driver option: whether packets from other hosts may be sent directly to a container's address. By default,
 /// Docker drops them before our rules apply, which decide who may reach a container.
 const GATEWAY: (&str, &str) = ("com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected");
+/// The same for IPv6.
+const GATEWAY_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
 /// Engine 28.0, the first version that drops them. Earlier ones do not support this mode.
 const DROPS_ROUTED: ApiVersion = ApiVersion::minor(48);
 
@@ -52,9 +54,10 @@ pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> Networ
         name: network.spec.name.clone(),
         driver: Some("bridge".to_owned()),
         internal: Some(network.spec.internal),
+        enable_ipv6: network.spec.ipv6.then_some(true),
         ipam: Some(Ipam {
             driver: Some("default".to_owned()),
-            config: Some(vec![config_of(network.subnet)]),
+            config: Some(configs(network.subnet, network.spec.ipv6)),
             options: None,
         }),
         options: Some(options),
@@ -72,6 +75,9 @@ fn adapted(mut request: NetworkCreateRequest, api: ApiVersion) -> NetworkCreateR
     if api >= DROPS_ROUTED {
         let options = request.options.get_or_insert_default();
         options.insert(GATEWAY.0.to_owned(), GATEWAY.1.to_owned());
+        if request.enable_ipv6 == Some(true) {
+            options.insert(GATEWAY_IPV6.to_owned(), GATEWAY.1.to_owned());
+        }
     }
     request
 }
@@ -82,6 +88,7 @@ pub(super) fn request_like(found: &NetworkInspect, api: ApiVersion) -> NetworkCr
         name: found.name.clone().unwrap_or_default(),
         driver: found.driver.clone(),
         internal: found.internal,
+        enable_ipv6: found.enable_ipv6,
         ipam: found.ipam.clone(),
         options: found.options.clone(),
         labels: found.labels.clone(),
@@ -109,27 +116,30 @@ pub(super) enum Difference {
 }
 
 pub(super) fn difference(found: &NetworkInspect, asked: &NetworkCreateRequest) -> Difference {
-    let subnet = |ipam: &Option<Ipam>| {
-        let configs = ipam.as_ref().and_then(|ipam| ipam.config.as_ref());
-        configs.into_iter().flatten().find_map(|config| config.subnet.clone())
-    };
     // Podman does not return options.
     let told = found.options.as_ref().filter(|options| !options.is_empty());
     let has = |key: &str| {
         let asked = asked.options.as_ref().and_then(|options| options.get(key));
         told.is_none_or(|told| told.get(key) == asked)
     };
-    if subnet(&found.ipam) != subnet(&asked.ipam) || !has(BRIDGE_NAME) {
+    if block(&found.ipam) != block(&asked.ipam) || !has(BRIDGE_NAME) {
         return Difference::Place;
     }
     let mut options = asked.options.iter().flatten();
-    let is_internal = |internal: Option<bool>| internal.unwrap_or_default();
-    match is_internal(found.internal) == is_internal(asked.internal)
+    let is_on = |flag: Option<bool>| flag.unwrap_or_default();
+    match is_on(found.internal) == is_on(asked.internal)
+        && is_on(found.enable_ipv6) == is_on(asked.enable_ipv6)
         && options.all(|(key, _)| has(key))
     {
         true => Difference::None,
         false => Difference::Options,
     }
+}
+
+/// Returns the IPv4 subnet of a network.
+fn block(ipam: &Option<Ipam>) -> Option<Ipv4Net> {
+    let mut configs = ipam.iter().flat_map(|ipam| &ipam.config).flatten();
+    configs.find_map(|config| config.subnet.as_ref()?.parse().ok())
 }
 
 pub(super) fn is_ours(labels: Option<&HashMap<String, String>>) -> bool {
@@ -169,24 +179,25 @@ async fn create(link: &Link, request: NetworkCreateRequest) -> Result<(), Engine
 
 /// Returns the request with an address block in the current subnet of this host.
 fn moved(mut request: NetworkCreateRequest, subnets: &Subnets) -> NetworkCreateRequest {
-    let configs = request.ipam.iter_mut().flat_map(|ipam| &mut ipam.config).flatten();
-    for config in configs {
-        let subnet = config.subnet.as_ref().and_then(|text| text.parse::<Ipv4Net>().ok());
-        let Some(subnet) = subnet else { continue };
-        let place = subnets.place(subnet);
-        if place != subnet {
-            *config = config_of(place);
-        }
+    let place = block(&request.ipam).map(|block| subnets.place(block));
+    let place = place.filter(|place| Some(*place) != block(&request.ipam));
+    if let (Some(place), Some(ipam)) = (place, &mut request.ipam) {
+        ipam.config = Some(configs(place, request.enable_ipv6 == Some(true)));
     }
     request
 }
 
-fn config_of(subnet: Ipv4Net) -> IpamConfig {
-    IpamConfig {
-        subnet: Some(subnet.trunc().to_string()),
-        gateway: subnet.hosts().next().map(|address| address.to_string()),
+/// Returns the subnets and gateways of a network with this block.
+fn configs(block: Ipv4Net, has_ipv6: bool) -> Vec<IpamConfig> {
+    let config = |subnet: String, gateway| IpamConfig {
+        subnet: Some(subnet),
+        gateway,
         ..IpamConfig::default()
-    }
+    };
+    let ipv4 = config(block.trunc().to_string(), block.hosts().next().map(|at| at.to_string()));
+    let gateway = ipv6_address(block.network()).to_string();
+    let ipv6 = has_ipv6.then(|| config(ipv6_subnet(block).to_string(), Some(gateway)));
+    std::iter::once(ipv4).chain(ipv6).collect()
 }
 
 pub(super) async fn adapt(link: &Link, subnets: &Subnets) -> Result<(), EngineError> {

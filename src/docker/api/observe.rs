@@ -1,7 +1,7 @@
 //! Converts Docker's description of a container into a [`Container`]. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use bollard::models::{
     ContainerInspectResponse, ContainerState as State, ContainerStateStatusEnum as Status,
@@ -61,6 +61,7 @@ pub(super) fn container(told: ContainerInspectResponse) -> Result<Container, Str
         health: health(&state),
         state: container_state(&state),
         addresses: networks.as_ref().map(addresses).unwrap_or_default(),
+        ipv6: networks.as_ref().map(ipv6_addresses).unwrap_or_default(),
         image: config.image.unwrap_or_default(),
         started: nanos(state.started_at.as_deref()),
         created: nanos(told.created.as_deref()),
@@ -147,6 +148,14 @@ fn addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, I
             Some((asked(name).to_owned(), endpoint.ip_address.as_deref()?.parse().ok()?))
         })
         .collect()
+}
+
+fn ipv6_addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<Ipv4Addr, Ipv6Addr> {
+    let both = |endpoint: &EndpointSettings| {
+        let ipv6 = endpoint.global_ipv6_address.as_deref()?.parse().ok()?;
+        Some((endpoint.ip_address.as_deref()?.parse().ok()?, ipv6))
+    };
+    networks.values().filter_map(both).collect()
 }
 
 fn places(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, String> {

@@ -271,6 +271,7 @@ impl FakeHost {
             farewell: Farewell::of(&made.spec).filter(|_| made.step.is_none()),
             limits: container.limits,
             exposes: None,
+            ipv6: BTreeMap::new(),
         }
     }
 

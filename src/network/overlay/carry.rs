@@ -4,7 +4,7 @@
 //! lookup in [`Clients`].
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use tun_rs::{AsyncDevice, GROTable, VIRTIO_NET_HDR_LEN};
 
 use super::clients::Clients;
 use super::peers::{Peer, Peers, count};
-use super::table::{Outside, admits, ends, outside};
+use super::table::{Outside, admits, ends, is_client, outside, place};
 use muster_swarm::{Tunnel, Unsent};
 
 /// Largest segment that the kernel passes at once (with GSO), including its header.
@@ -61,10 +61,10 @@ impl Gateway {
     async fn reply<'p>(
         &self,
         peers: &Peers,
-        client: Ipv4Addr,
+        client: IpAddr,
         mut packets: impl Iterator<Item = &'p [u8]>,
     ) {
-        let Some(first) = packets.next().filter(|_| !self.pool.contains(&client)) else { return };
+        let Some(first) = packets.next().filter(|_| is_client(self.pool, client)) else { return };
         if let Some(origin) = self.with_clients(|clients| clients.origin(first)) {
             let Some(peer) = peers.table().get(origin.host).cloned() else { return };
             let Some(tunnel) = peer.tunnel() else { return count(&peer.counters.no_tunnel, 1) };
@@ -106,7 +106,7 @@ pub(super) async fn outwards(
         let packets = pieces.iter().zip(&sizes).take(n).map(|(piece, size)| &piece[..*size]);
         // The packets of one read were segmented from one, so all have the same destination.
         let Some((_, to)) = packets.clone().next().and_then(ends) else { continue };
-        let Some(peer) = peers.find(to) else {
+        let Some(peer) = place(to).and_then(|place| peers.find(place)) else {
             gateway.reply(&peers, to, packets).await;
             continue;
         };
@@ -203,6 +203,8 @@ pub(super) async fn inwards(
         packets.clear();
         let mut next = Some(first);
         while let Some(packet) = next {
+            // An empty packet only tests the tunnel.
+            let is_test = packet.is_empty();
             let admitted = match admits(peer.subnet, ours, &packet) {
                 true => Some(packet),
                 false => gateway.admit(peer.subnet, ours, packet),
@@ -213,6 +215,7 @@ pub(super) async fn inwards(
                     count(&peer.counters.received_bytes, packet.len());
                     packets.push(packet);
                 }
+                None if is_test => {}
                 None => count(&peer.counters.foreign, 1),
             }
             next = if packets.len() < TOGETHER { tunnel.receive_now() } else { None };

@@ -8,15 +8,13 @@
 //! second one gets another source port here.
 
 use std::collections::{HashMap, VecDeque};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ipnet::Ipv4Net;
 
-use super::table::HEADER;
-
-/// Maximum number of tracked connections; the least recently used are dropped first. Each takes about 40 bytes.
+/// Maximum number of tracked connections; the least recently used are dropped first. Each takes about 60 bytes.
 const FLOWS_MAX: usize = 128 * 1024;
 /// Number of source ports to try if the original one is in use.
 const PORTS_TRIED: u32 = 16;
@@ -25,16 +23,22 @@ const FRAGMENTED_MAX: usize = 64;
 /// Maximum number of replies per second that are sent to every host because the right one is unknown.
 const BROADCASTS_MAX: u32 = 1000;
 
+/// Length of an IPv4 header without options (RFC 791, 3.1) and of an IPv6 header (RFC 8200, 3), in bytes.
+const HEADER: usize = 20;
+const HEADER_IPV6: usize = 40;
+
 const ICMP: u8 = 1;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
+const IPV6_FRAGMENT: u8 = 44;
+const ICMPV6: u8 = 58;
 
 /// A connection as the container sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Flow {
     protocol: u8,
-    client: (Ipv4Addr, u16),
-    container: (Ipv4Addr, u16),
+    client: (IpAddr, u16),
+    container: (IpAddr, u16),
 }
 
 /// Origin of a connection.
@@ -53,7 +57,7 @@ pub(super) struct Clients {
     recent: HashMap<Flow, Origin>,
     older: HashMap<Flow, Origin>,
     /// Replies whose first fragment was sent: source, destination and id.
-    fragmented: VecDeque<((Ipv4Addr, Ipv4Addr, u16), Origin)>,
+    fragmented: VecDeque<((IpAddr, IpAddr, u32), Origin)>,
     /// Start of the current second, and number of broadcasts in it.
     broadcasts: Option<(Instant, u32)>,
 }
@@ -63,7 +67,7 @@ impl Clients {
     /// the client's is in use, or `None` if no port is free.
     pub(super) fn arrived(&mut self, host: Ipv4Net, packet: Bytes) -> Option<Bytes> {
         let header = Header::of(&packet)?;
-        if !header.is_first() || header.protocol == ICMP {
+        if !header.is_first() || header.is_icmp() {
             // Nothing to track: the kernel assigns it to a connection.
             return Some(packet);
         }
@@ -104,7 +108,7 @@ impl Clients {
             let sent = self.fragmented.iter().rev().find(|(known, _)| *known == datagram);
             return sent.map(|(_, origin)| *origin);
         }
-        if header.protocol == ICMP {
+        if header.is_icmp() {
             return self.origin_of_error(&header, reply);
         }
         let (source, destination) = header.ports(reply)?;
@@ -193,13 +197,13 @@ enum Side {
     Destination,
 }
 
-/// The required fields of an IPv4 header.
+/// The required fields of an IP header.
 struct Header {
     length: usize,
-    source: Ipv4Addr,
-    destination: Ipv4Addr,
+    source: IpAddr,
+    destination: IpAddr,
     protocol: u8,
-    id: u16,
+    id: u32,
     /// Fragment offset in units of 8 bytes.
     offset: u16,
     more_follow: bool,
@@ -209,6 +213,19 @@ impl Header {
     fn of(packet: &[u8]) -> Option<Self> {
         let fixed: &[u8; HEADER] = packet.first_chunk()?;
         let (source, destination) = super::table::ends(packet)?;
+        if source.is_ipv6() {
+            let (length, protocol) = (HEADER_IPV6, fixed[6]);
+            let whole = Self {
+                length,
+                source,
+                destination,
+                protocol,
+                id: 0,
+                offset: 0,
+                more_follow: false,
+            };
+            return if protocol == IPV6_FRAGMENT { whole.fragment(packet) } else { Some(whole) };
+        }
         let length = usize::from(fixed[0] & 0xf) * 4;
         let fragment = u16::from_be_bytes([fixed[6], fixed[7]]);
         (length >= HEADER).then_some(Self {
@@ -216,10 +233,22 @@ impl Header {
             source,
             destination,
             protocol: fixed[9],
-            id: u16::from_be_bytes([fixed[4], fixed[5]]),
+            id: u16::from_be_bytes([fixed[4], fixed[5]]).into(),
             offset: fragment & 0x1fff,
             more_follow: fragment & 0x2000 != 0,
         })
+    }
+
+    /// Adds the fragment header that follows an IPv6 header (RFC 8200, 4.5).
+    fn fragment(self, packet: &[u8]) -> Option<Self> {
+        let [protocol, _, high, low, id @ ..] = *packet.get(self.length..)?.first_chunk::<8>()?;
+        let (length, id) = (self.length + 8, u32::from_be_bytes(id));
+        let offset = u16::from_be_bytes([high, low]) >> 3;
+        Some(Self { length, protocol, id, offset, more_follow: low & 1 != 0, ..self })
+    }
+
+    fn is_icmp(&self) -> bool {
+        matches!(self.protocol, ICMP | ICMPV6)
     }
 
     /// Returns true for unfragmented packets and first fragments.

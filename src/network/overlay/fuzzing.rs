@@ -7,7 +7,7 @@ use ipnet::Ipv4Net;
 use tun_rs::{VIRTIO_NET_HDR_LEN, handle_gro};
 
 use super::clients::Clients;
-use super::table::{Outside, admits, ends, outside};
+use super::table::{Outside, admits, ends, is_in, outside};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
@@ -31,7 +31,7 @@ pub fn packets_target(bytes: &[u8]) {
         rest = after;
         if admits(theirs, ours, packet) {
             let (source, destination) = ends(packet).expect("it was accepted by its addresses");
-            assert!(theirs.contains(&source) && ours.contains(&destination));
+            assert!(is_in(theirs, source) && is_in(ours, destination));
             let mut room = Vec::with_capacity(VIRTIO_NET_HDR_LEN * 2 + 65_535);
             room.resize(VIRTIO_NET_HDR_LEN, 0);
             room.extend_from_slice(packet);

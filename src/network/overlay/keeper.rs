@@ -3,6 +3,7 @@
 //! Of two hosts, the one with the lower id dials. The other one also dials after a while without a tunnel, because the
 //! first may be unable to reach it through a NAT or firewall.
 
+use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -144,6 +145,7 @@ impl Keeper {
         for peer in table.iter() {
             self.look_at_peer(peer, now, dialled);
         }
+        self.show_life();
         let found = table.iter().filter_map(|peer| peer.packet_max(now)).min();
         if let (Some(found), Some(device)) = (found, &mut self.device) {
             let found = u16::try_from(found).unwrap_or(u16::MAX).max(PACKET_MIN);
@@ -153,6 +155,17 @@ impl Keeper {
                     Err(error) => tracing::warn!(%error, "cannot set the MTU of `{DEVICE}`"),
                 }
             }
+        }
+    }
+
+    /// The rules recognize a running agent by its IPv4 datagrams (see `ruleset`). With IPv6 paths, there may be none.
+    fn show_life(&self) {
+        if self.transport.paths().uses_ipv6()
+            && let Ok(agent) = self.transport.local_address()
+            && let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
+        {
+            // The next one follows in a moment.
+            let _ = socket.send_to(&[], (Ipv4Addr::LOCALHOST, agent.port()));
         }
     }
 

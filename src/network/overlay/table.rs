@@ -1,27 +1,56 @@
 //! Finds the host for a packet, and filters packets from other hosts. Pure.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 
-/// Length of an IPv4 header without options, in bytes (RFC 791, 3.1).
-pub(super) const HEADER: usize = 20;
+use muster_core::model::ipv4_origin;
 
-/// Returns source and destination of an IPv4 packet, or `None` if it is not one or is truncated.
-pub(super) fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
-    let header: &[u8; HEADER] = packet.first_chunk()?;
-    let address =
-        |at: usize| Ipv4Addr::new(header[at], header[at + 1], header[at + 2], header[at + 3]);
-    (header[0] >> 4 == 4).then(|| (address(12), address(16)))
+/// Returns source and destination of an IP packet, or `None` if it is not one or is truncated.
+pub(super) fn ends(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
+    fn pair<const N: usize>(bytes: &[u8]) -> Option<(IpAddr, IpAddr)>
+    where
+        IpAddr: From<[u8; N]>,
+    {
+        let (source, rest) = bytes.split_first_chunk::<N>()?;
+        Some(((*source).into(), (*rest.first_chunk::<N>()?).into()))
+    }
+    match packet.first()? >> 4 {
+        4 => pair::<4>(packet.get(12..)?),
+        6 => pair::<16>(packet.get(8..)?),
+        _ => None,
+    }
+}
+
+/// Returns the IPv4 address that decides which host an address belongs to.
+pub(super) fn place(address: IpAddr) -> Option<Ipv4Addr> {
+    match address {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(address) => ipv4_origin(address),
+    }
+}
+
+/// Returns true if an address belongs to a part of the pool.
+pub(super) fn is_in(part: Ipv4Net, address: IpAddr) -> bool {
+    place(address).is_some_and(|place| part.contains(&place))
+}
+
+/// Returns true if an address may be that of a client outside the cluster.
+pub(super) fn is_client(pool: Ipv4Net, address: IpAddr) -> bool {
+    let is_local = match address {
+        IpAddr::V4(address) => address.is_broadcast(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    let is_special = address.is_unspecified() || address.is_loopback() || address.is_multicast();
+    !is_local && !is_special && !is_in(pool, address)
 }
 
 /// Returns true if the host with the subnet `theirs` may send this packet to this one with `ours`: the source has to be
 /// in its subnet, and the destination in ours.
 pub(super) fn admits(theirs: Ipv4Net, ours: Ipv4Net, packet: &[u8]) -> bool {
-    ends(packet).is_some_and(|(source, destination)| {
-        theirs.contains(&source) && ours.contains(&destination)
-    })
+    ends(packet)
+        .is_some_and(|(source, destination)| is_in(theirs, source) && is_in(ours, destination))
 }
 
 /// A packet of a connection from a client outside the cluster to a container, through a port published on another host.
@@ -40,14 +69,10 @@ pub(super) fn outside(
     packet: &[u8],
 ) -> Option<Outside> {
     let (source, destination) = ends(packet)?;
-    let is_outside = |address: Ipv4Addr| {
-        let is_one_host = !address.is_unspecified() && !address.is_broadcast();
-        is_one_host && !address.is_loopback() && !address.is_multicast() && !pool.contains(&address)
-    };
-    if is_outside(source) && ours.contains(&destination) {
+    if is_client(pool, source) && is_in(ours, destination) {
         return Some(Outside::Request);
     }
-    (theirs.contains(&source) && is_outside(destination)).then_some(Outside::Reply)
+    (is_in(theirs, source) && is_client(pool, destination)).then_some(Outside::Reply)
 }
 
 /// Maps subnets to values.
@@ -92,6 +117,10 @@ mod tests {
     }
 
     fn packet(source: &str, destination: &str) -> Vec<u8> {
+        if let (Ok(source), Ok(destination)) = (source.parse(), destination.parse()) {
+            let addresses = [source, destination].map(|at: std::net::Ipv6Addr| at.octets());
+            return [&[0x60, 0, 0, 0, 0, 0, 17, 64], addresses.as_flattened()].concat();
+        }
         let mut packet = vec![0; 28];
         packet[0] = 0x45;
         packet[12..16].copy_from_slice(&source.parse::<Ipv4Addr>().unwrap().octets());
@@ -127,6 +156,9 @@ mod tests {
         assert!(!admits("10.208.0.66", "10.208.0.67"), "it speaks for us");
         assert!(!admits("10.208.16.66", "10.208.32.66"), "it is not for us");
         assert!(!admits("10.208.16.66", "192.0.2.1"), "it is for the world");
+        assert!(admits("fd6d:7573:ad0:1040::2", "fd6d:7573:ad0:40::2"));
+        assert!(!admits("fd6d:7573:ad0:2040::2", "fd6d:7573:ad0:40::2"), "a third host");
+        assert!(!admits("fd00:7573:ad0:1040::2", "fd6d:7573:ad0:40::2"), "another prefix");
     }
 
     #[test]
@@ -136,7 +168,11 @@ mod tests {
         let outside = |source, destination| outside(pool, subnets, &packet(source, destination));
         assert_eq!(outside("192.0.2.1", "10.208.0.66"), Some(Outside::Request));
         assert_eq!(outside("10.208.16.66", "192.0.2.1"), Some(Outside::Reply));
+        assert_eq!(outside("2001:db8::1", "fd6d:7573:ad0:40::2"), Some(Outside::Request));
+        assert_eq!(outside("fd6d:7573:ad0:1040::2", "2001:db8::1"), Some(Outside::Reply));
         for (source, destination) in [
+            ("fe80::1", "fd6d:7573:ad0:40::2"),
+            ("fd6d:7573:ad0:1040::2", "ff02::1"),
             ("10.208.32.66", "10.208.0.66"),
             ("127.0.0.1", "10.208.0.66"),
             ("224.0.0.1", "10.208.0.66"),

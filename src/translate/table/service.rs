@@ -103,7 +103,7 @@ pub(super) const ROWS: &[Row] = &[
          it",
         "listen on all addresses",
     ),
-    ignored("services.*.networks.*.ipv6_address", "networks are IPv4 only", BY_NAME),
+    ignored("services.*.networks.*.ipv6_address", POOL_ADDRESS, BY_NAME),
     ignored("services.*.networks.*.link_local_ips", POOL_ADDRESS, ""),
     ignored("services.*.networks.*.mac_address", POOL_ADDRESS, ""),
     ignored("services.*.networks.*.priority", ONE_WAY_OUT, ""),

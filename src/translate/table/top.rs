@@ -27,8 +27,8 @@ pub(super) const ROWS: &[Row] = &[
     done("networks.*.internal"),
     ignored("networks.*.attachable", "only replicas join networks", ""),
     done("networks.*.labels"),
-    informs("networks.*.enable_ipv4", "all networks have IPv4 addresses only"),
-    ignored("networks.*.enable_ipv6", "networks are IPv4 only", ""),
+    informs("networks.*.enable_ipv4", "all networks have IPv4 addresses"),
+    done("networks.*.enable_ipv6"),
     // Volumes.
     parts("volumes"),
     done("volumes.*.name"),

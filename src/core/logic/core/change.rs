@@ -62,6 +62,7 @@ impl Core {
             | Event::Promoted(..)
             | Event::BackedUp(_)
             | Event::Provides(_)
+            | Event::Located(..)
             | Event::Provided(..) => None,
         }
     }

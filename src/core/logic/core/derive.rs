@@ -73,10 +73,11 @@ impl Core {
             | Event::Knocked { .. }
             | Event::InPlace(_)
             | Event::Answered(..) => false,
-            Event::Facts(facts) => **facts != self.facts,
+            Event::Facts(facts) => self.located((**facts).clone()) != self.facts,
             Event::Observed(seen) => !self.observed || seen != self.machine.seen(),
             Event::Progress(..)
             | Event::Finished(..)
+            | Event::Located(..)
             | Event::Joined(..)
             | Event::Removed(_)
             | Event::Wanted(..)

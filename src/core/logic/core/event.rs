@@ -11,8 +11,8 @@ use crate::logic::host_autoscaler::{Ask, Reply};
 use crate::logic::operation::{Failure, Observation, Operation, OperationId};
 use crate::logic::{Delta, Message};
 use crate::model::{
-    AppName, HostBackups, HostFacts, HostId, HostWanted, Measured, NameTable, NetworkIntent,
-    Operator, Phase, Provider, RunRequest, SealedRevision, StoreWrite, StoredChange,
+    AppName, HostBackups, HostFacts, HostId, HostWanted, Location, Measured, NameTable,
+    NetworkIntent, Operator, Phase, Provider, RunRequest, SealedRevision, StoreWrite, StoredChange,
 };
 
 /// An event.
@@ -38,6 +38,8 @@ pub enum Event {
     },
     /// Properties of this host have changed.
     Facts(Box<HostFacts>),
+    /// This host's address or place in the network has changed.
+    Located(SocketAddr, Box<Location>),
     /// Current state of the engine.
     Observed(Observation),
     /// Progress of an operation, with optional details for users.

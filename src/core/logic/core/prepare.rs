@@ -192,7 +192,8 @@ impl Preparing<'_, '_> {
         let joins =
             |network: &&NetworkName| step.is_none_or(|(_, step)| step.networks.contains(network));
         for network in desired.deployment.networks.keys().filter(joins) {
-            let spec = revision.networks.get(network).cloned().unwrap_or_default();
+            let mut spec = revision.networks.get(network).cloned().unwrap_or_default();
+            spec.ipv6 &= self.view.hosts.get(self.view.me).is_some_and(|me| me.facts.ipv6);
             let subnet = self.block(app, network)?;
             let block = NetworkBlock { app: app.clone(), network: network.clone(), subnet };
             networks.push((spec, block));

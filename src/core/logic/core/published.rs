@@ -4,8 +4,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::Core;
+use crate::logic::busy::is_strained;
 use crate::logic::view::came_up;
-use crate::model::{Fact, HostFacts, HostId, Liveness, Phase, ReplicaStatus};
+use crate::model::{Fact, HostFacts, HostId, Liveness, Location, Phase, ReplicaStatus, ZONE_LABEL};
 
 impl Core {
     /// Returns a hash of the data that [`network_intent`](crate::logic::endpoints::network_intent) and
@@ -17,7 +18,10 @@ impl Core {
         self.state.revision_hashes().for_each(|one| one.hash(&mut all));
         for record in self.state.records() {
             match record.fact() {
-                Some(Fact::Plan(_)) => (&record.owner, &record.key, record.version).hash(&mut all),
+                // Labels may set zones.
+                Some(Fact::Plan(_) | Fact::Wanted(_)) => {
+                    (&record.owner, &record.key, record.version).hash(&mut all)
+                }
                 Some(Fact::Host(facts)) => {
                     let hash = || hash_with(|hasher| hash_host(facts, hasher));
                     (&record.owner, record.body.published(hash)).hash(&mut all);
@@ -34,7 +38,6 @@ impl Core {
                 }
                 Some(
                     Fact::Removed
-                    | Fact::Wanted(_)
                     | Fact::Operator(_)
                     | Fact::Measured(_)
                     | Fact::Asked(_)
@@ -65,6 +68,9 @@ fn hash_with(write: impl FnOnce(&mut DefaultHasher)) -> u64 {
 
 fn hash_host(facts: &HostFacts, all: &mut DefaultHasher) {
     (facts.subnet, facts.address, &facts.own_addresses, facts.blocks.len()).hash(all);
+    let Location { contact, anchor, unreachable: _ } = &facts.location;
+    let is_strained = is_strained(facts.inventory.busy);
+    (contact, anchor, &facts.name, facts.labels.get(ZONE_LABEL), is_strained, facts.ipv6).hash(all);
     for block in &facts.blocks {
         (&block.app, &block.network, block.subnet).hash(all);
     }
@@ -79,6 +85,7 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
         health: _,
         ready,
         addresses,
+        ipv6,
         restarts: _,
         failures: _,
         reason: _,
@@ -94,7 +101,7 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
         past,
     } = status;
     let state = (*phase == Phase::Running, *ready, came_up(status));
-    (replica, generation, state, addresses, past.exposes).hash(all);
+    (replica, generation, state, addresses, ipv6, past.exposes).hash(all);
 }
 
 #[cfg(test)]
@@ -113,6 +120,7 @@ mod tests {
             health: Health::None,
             ready: false,
             addresses: BTreeMap::new(),
+            ipv6: BTreeMap::new(),
             restarts: 0,
             failures: 0,
             reason: None,

@@ -51,7 +51,8 @@ impl HostMachine {
                 // It may still finish pending work, and uses DNS with its addresses.
                 let of_app = desired.iter().find(|d| d.assignment.replica.app == place.0.app);
                 let known = of_app.map(|of_app| addresses(container, &of_app.networks));
-                let status = ReplicaStatus { addresses: known.unwrap_or_default(), ..status };
+                let (addresses, ipv6) = (known.unwrap_or_default(), container.ipv6.clone());
+                let status = ReplicaStatus { addresses, ipv6, ..status };
                 all.entry(place.0.app.clone()).or_default().push(status);
             }
         }
@@ -136,6 +137,7 @@ impl HostMachine {
             health,
             ready,
             addresses: addresses.unwrap_or_default(),
+            ipv6: container.as_ref().map(|container| container.ipv6.clone()).unwrap_or_default(),
             restarts: instance.restarts,
             failures: former.map_or(0, |former| former.failures).max(instance.failures),
             reason: match &step {
@@ -383,6 +385,7 @@ fn unplanned_status(
         health: container.health,
         ready: false,
         addresses: BTreeMap::new(),
+        ipv6: BTreeMap::new(),
         restarts: 0,
         failures: 0,
         reason,

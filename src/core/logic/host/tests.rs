@@ -58,6 +58,7 @@ fn container(index: u32, generation: u64, state: ContainerState) -> Container {
         farewell: None,
         limits: Limits::default(),
         exposes: None,
+        ipv6: BTreeMap::new(),
     }
 }
 

@@ -20,6 +20,8 @@ pub struct Order {
     pub name: String,
     /// The volumes, by Docker name.
     pub volumes: BTreeSet<String>,
+    /// Images of the services that use them, as far as a live host has these.
+    pub images: BTreeSet<String>,
     /// The host that has them.
     pub from: HostId,
     /// Address of its agent.
@@ -78,7 +80,12 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
             let found = view.hosts.get(from).filter(|found| found.liveness == Liveness::Alive);
             if let Some(found) = found.filter(|found| is_mine && found.facts.standbys) {
                 let number = group.number(&plan.takeovers);
-                work.orders.push(order(&group, (from, found.facts.address), number));
+                work.orders.push(order(
+                    view,
+                    (revision, &group),
+                    (from, found.facts.address),
+                    number,
+                ));
             }
         }
         let is_new = |(volume, takeover): &(&String, &Takeover)| {
@@ -104,11 +111,19 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
     work
 }
 
-fn order(group: &Group, (from, address): (&HostId, SocketAddr), number: u64) -> Order {
+fn order(
+    view: &ClusterView<'_>,
+    (revision, group): (&SealedRevision, &Group),
+    (from, address): (&HostId, SocketAddr),
+    number: u64,
+) -> Order {
+    let users = revision.all_deployments().filter(|(name, _)| group.services.contains(*name));
+    let images = users.map(|(_, deployment)| deployment.container.image.clone());
     Order {
         app: group.app.clone(),
         name: group.name().to_owned(),
         volumes: group.volumes.keys().cloned().collect(),
+        images: images.filter(|image| !view.image_sources(image).is_empty()).collect(),
         from: from.clone(),
         address,
         every: Duration::from_secs(group.rules.every),

@@ -1,5 +1,7 @@
 //! Packets of clients through [`Clients`], and back.
 
+use std::net::{Ipv4Addr, Ipv6Addr};
+
 use super::*;
 
 const CLIENT: [u8; 4] = [192, 0, 2, 9];
@@ -159,4 +161,23 @@ fn broadcasts_are_limited_in_each_second() {
     let mut sent = |at| (0..2 * BROADCASTS_MAX).filter(|_| clients.may_broadcast(at)).count();
     let limit = BROADCASTS_MAX as usize;
     assert_eq!((sent(now), sent(now + Duration::from_secs(1))), (limit, limit));
+}
+
+#[test]
+fn replies_to_ipv6_clients_find_their_host_also_in_fragments() {
+    let [client, container] =
+        ["2001:db8::9", "fd6d:7573:ad0:40::2"].map(|at| at.parse::<Ipv6Addr>().unwrap().octets());
+    let packet = |next: u8, (from, to): ([u8; 16], [u8; 16]), rest: &[&[u8]]| {
+        [&[0x60, 0, 0, 0, 0, 0, next, 64][..], &from, &to, &rest.concat()].concat()
+    };
+    let mut clients = Clients::default();
+    let request = packet(UDP, (client, container), &[&[0x13, 0x88, 0, 80, 0, 8, 1, 1]]);
+    assert!(clients.arrived(host(2), request.into()).is_some());
+    let (back, udp) = ((container, client), [0, 80, 0x13, 0x88, 0, 8, 1, 1]);
+    let first = packet(IPV6_FRAGMENT, back, &[&[UDP, 0, 0, 1, 0, 0, 0, 7], &udp]);
+    let last = packet(IPV6_FRAGMENT, back, &[&[UDP, 0, 0, 8, 0, 0, 0, 7], b"the rest"]);
+    assert_eq!(clients.origin(&last), None, "the first fragment is unknown");
+    for reply in [packet(UDP, back, &[&udp]), first, last] {
+        assert_eq!(clients.origin(&reply).map(|origin| origin.host), Some(host(2)));
+    }
 }

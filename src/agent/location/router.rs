@@ -1,0 +1,64 @@
+//! Asks the router for a port mapping, but only if this host is behind NAT and its packets have to be relayed.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::address_towards;
+use crate::agent::cluster::Cluster;
+use crate::docker::Engine;
+use crate::network::{self, PortMapping};
+use crate::swarm::{Path, Route};
+
+/// Interval between checks. A path has to be relayed at two checks in a row, since hole punching usually succeeds.
+const PERIOD: Duration = Duration::from_secs(3);
+/// Backoff after a refusal: starts at the first and doubles up to the second.
+const RETRY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+
+/// Runs until the agent stops.
+pub(super) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, listen: SocketAddr) {
+    let (mut was_needed, mut backoff) = (false, RETRY.0);
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let is_relayed = |path: &Path| matches!(path.route, Some(Route::Relayed(_)));
+        let is_translated = cluster.addresses.borrow().outside().any(|at| at.is_ipv4());
+        let is_needed = is_translated && cluster.transport.paths().all().values().any(is_relayed);
+        if !(std::mem::replace(&mut was_needed, is_needed) && is_needed) {
+            continue;
+        }
+        let Ok(Some(router)) = network::default_router().await else { continue };
+        let Some(local) = address_towards(listen, router.into()) else { continue };
+        match PortMapping::request(router, local).await {
+            Ok(mapping) => {
+                tracing::info!(%router, port = mapping.port(), "the router forwards a port");
+                keep(&cluster, mapping).await;
+                backoff = RETRY.0;
+            }
+            Err(error) => {
+                if backoff == RETRY.0 {
+                    tracing::info!(%router, %error, "the router does not forward a port");
+                }
+                tokio::time::sleep(backoff).await;
+                backoff = RETRY.1.min(backoff * 2);
+            }
+        }
+    }
+}
+
+/// Announces a mapping and renews it, until that fails or this host moves.
+async fn keep<E: Engine>(cluster: &Cluster<E>, mut mapping: PortMapping) {
+    let mut addresses = cluster.addresses.subscribe();
+    let place = addresses.borrow().default;
+    loop {
+        cluster.addresses.send_modify(|known| known.mapped = Some(mapping.port()));
+        let moved = async { drop(addresses.wait_for(|known| known.default != place).await) };
+        if tokio::time::timeout(mapping.renew_after(), moved).await.is_ok() {
+            break;
+        }
+        if let Err(error) = mapping.renew().await {
+            tracing::info!(%error, "the router no longer forwards a port");
+            break;
+        }
+    }
+    cluster.addresses.send_modify(|known| known.mapped = None);
+}

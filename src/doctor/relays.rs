@@ -1,0 +1,116 @@
+//! Explains why packets between two hosts are relayed, and what would make the path direct. Pure.
+
+use crate::api::{Finding, HostPaths, NetworkReport, Node, RouterReport};
+
+/// Returns a warning for each host that this one only reaches through another.
+pub fn judge_routes(nodes: &[Node]) -> Vec<Finding> {
+    let Some(this) = nodes.iter().find(|node| node.this) else { return Vec::new() };
+    let finding = |node: &Node| {
+        let via = node.route.as_ref()?.via.as_ref()?;
+        let remedy = "run `muster doctor --network` to see what would make the path direct";
+        Some(Finding::warning("relays", relayed(&this.name, &node.name, via), remedy))
+    };
+    nodes.iter().filter_map(finding).collect()
+}
+
+/// Returns a warning for each pair of hosts with a relayed path.
+pub(super) fn judge_relays(report: &NetworkReport) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (index, a) in report.hosts.iter().enumerate() {
+        for b in &report.hosts[index + 1..] {
+            if let Some(via) = via(a, b).or_else(|| via(b, a)) {
+                let words = relayed(&a.host, &b.host, via);
+                findings.push(Finding::warning("relays", words, remedy(a, b)));
+            }
+        }
+    }
+    findings
+}
+
+fn via<'r>(from: &'r HostPaths, to: &HostPaths) -> Option<&'r str> {
+    let path = from.found.as_ref()?.paths.iter().find(|path| path.to == to.host)?;
+    path.route.as_ref()?.via.as_deref()
+}
+
+fn relayed(a: &str, b: &str, via: &str) -> String {
+    format!("traffic between `{a}` and `{b}` is relayed by `{via}`")
+}
+
+fn remedy(a: &HostPaths, b: &HostPaths) -> String {
+    let routers = [a, b].map(|host| Some((&host.host, host.found.as_ref()?.router.as_ref()?)));
+    let routers: Vec<(&String, &RouterReport)> = routers.into_iter().flatten().collect();
+    let Some((_, first)) = routers.first() else {
+        let (port_a, port_b) = (a.address.port(), b.address.port());
+        return format!("allow UDP to port {port_a} on `{}` and {port_b} on `{}`", a.host, b.host);
+    };
+    // One open side is enough. A router that has already been asked to forward a port is not the place to start.
+    let (host, router) =
+        routers.iter().min_by_key(|(_, one)| one.mapped.is_some()).unwrap_or(&routers[0]);
+    let cause = match routers.iter().find(|(_, one)| one.varying_ports) {
+        _ if routers.len() == 2 && routers[1].1.address == first.address => {
+            return format!(
+                "both hosts are behind the router at {}; allow UDP port {} between their local \
+                 networks",
+                first.address, first.port
+            );
+        }
+        _ if router.mapped.is_some() => {
+            return format!(
+                "the router of `{host}` forwards a port, but another router or a firewall is in \
+                 front of it; open that one too, or use IPv6"
+            );
+        }
+        Some((host, _)) => {
+            format!(
+                "; the router of `{host}` uses another port for each destination (symmetric NAT)"
+            )
+        }
+        None => String::new(),
+    };
+    format!(
+        "forward UDP port {} on the router of `{host}` to that host, or enable UPnP, NAT-PMP or \
+         PCP there{cause}",
+        router.port
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{Found, Liveness, NameReport, ResolverReport};
+
+    fn host(name: &str, router: Option<(u8, bool, Option<u16>)>) -> HostPaths {
+        let router = router.map(|(last, varying_ports, mapped)| RouterReport {
+            address: [192, 0, 2, last].into(),
+            port: 7400,
+            varying_ports,
+            mapped,
+        });
+        let name_report = NameReport { name: String::new(), took_us: None, error: None };
+        let (cluster, outside) = (name_report.clone(), name_report);
+        let resolver = ResolverReport { address: [10, 208, 0, 1].into(), cluster, outside };
+        HostPaths {
+            host: name.to_owned(),
+            address: ([192, 0, 2, 1], 7400).into(),
+            liveness: Liveness::Alive,
+            found: Some(Found { paths: Vec::new(), resolver, router }),
+            error: None,
+        }
+    }
+
+    #[test]
+    fn the_remedy_depends_on_the_routers() {
+        let (plain, mapped) = (Some((1, false, None)), Some((2, false, Some(9))));
+        for (a, b, expected) in [
+            (None, None, "allow UDP to port 7400 on `a` and 7400 on `b`"),
+            (None, plain, "forward UDP port 7400 on the router of `b`"),
+            (mapped, plain, "forward UDP port 7400 on the router of `b`"),
+            (plain, Some((2, true, None)), "the router of `b` uses another port for each"),
+            (plain, plain, "both hosts are behind the router at 192.0.2.1"),
+            (mapped, None, "another router or a firewall is in front of it"),
+        ] {
+            let found = remedy(&host("a", a), &host("b", b));
+            assert!(found.contains(expected), "{found}");
+        }
+    }
+}

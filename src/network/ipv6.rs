@@ -1,0 +1,110 @@
+//! IPv6 for containers on networks with `enable_ipv6`: kernel settings and routes, with [`rules`] for nftables. Only
+//! with tunnels, and only while the cluster has such a network.
+
+pub(super) mod rules;
+
+use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
+
+use futures_util::TryStreamExt;
+use ipnet::Ipv6Net;
+use rtnetlink::packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteType,
+};
+use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
+
+use super::forward::{self, Family};
+use super::netlink::{failed, with_handle};
+use super::routes::{self, Kind, PROTOCOL, REPLIES};
+use super::{NetworkError, clients, device, nft, sysctl};
+use crate::overlay::DEVICE as TUN;
+use muster_core::model::{NetworkIntent, ipv6_range};
+
+/// Table, destination and target of a route.
+type Route = (u8, Ipv6Net, Kind);
+
+/// Returns true if the kernel supports IPv6.
+pub fn has_ipv6() -> bool {
+    sysctl::exists("net.ipv6")
+}
+
+/// Sets up kernel settings and routes.
+pub(super) async fn ensure(intent: &NetworkIntent) -> Result<(), NetworkError> {
+    with_handle(|handle| async move {
+        let links = device::links(&handle).await?;
+        let tun = links.iter().find(|link| link.name == TUN).ok_or(NetworkError::NoDevice)?;
+        sysctl::ipv6_forwarding(links.iter().map(|link| link.name.as_str()))?;
+        // The kernel turns IPv6 off on a device whose MTU is below 1280.
+        sysctl::ipv6_on(TUN).map_err(|_| NetworkError::TooNarrow)?;
+        clients::ensure(&handle, IpVersion::V6).await?;
+        set_routes(&handle, wanted(intent, tun.index)).await
+    })
+    .await
+}
+
+/// Removes the routes and rules. Does nothing if there are no routes.
+pub(super) async fn remove() -> Result<(), NetworkError> {
+    if !has_ipv6() || with_handle(|handle| async move { ours(&handle).await }).await?.is_empty() {
+        return Ok(());
+    }
+    forward::remove(Family::Ipv6).await?;
+    nft::remove(nft::IPV6).await?;
+    with_handle(|handle| async move {
+        clients::remove_rule(&handle, IpVersion::V6).await?;
+        set_routes(&handle, BTreeSet::new()).await
+    })
+    .await
+}
+
+fn wanted(intent: &NetworkIntent, tun: u32) -> BTreeSet<Route> {
+    let (main, pool) = (RouteHeader::RT_TABLE_MAIN, ipv6_range(intent.pool));
+    let hosts = intent.routes.keys().map(|subnet| (main, ipv6_range(*subnet), Kind::Device(tun)));
+    // As for IPv4, the route that rejects replies remains if the device is deleted.
+    let halves = Ipv6Net::default().subnets(1).into_iter().flatten();
+    let replies = halves.map(|half| (REPLIES, half, Kind::Device(tun)));
+    let others = [
+        (main, pool, Kind::Stopped),
+        (REPLIES, pool, Kind::Passed),
+        (REPLIES, Ipv6Net::default(), Kind::Stopped),
+    ];
+    hosts.chain(replies).chain(others).collect()
+}
+
+async fn set_routes(handle: &Handle, mut missing: BTreeSet<Route>) -> Result<(), NetworkError> {
+    for message in ours(handle).await? {
+        if !parse(&message).is_some_and(|route| missing.remove(&route)) {
+            let removed = handle.route().del(message).execute().await;
+            removed.map_err(failed("remove an obsolete IPv6 route"))?;
+        }
+    }
+    for (table, network, kind) in missing {
+        let message = RouteMessageBuilder::<Ipv6Addr>::new()
+            .destination_prefix(network.network(), network.prefix_len())
+            .table_id(table.into())
+            .protocol(PROTOCOL);
+        let message = match kind {
+            Kind::Device(index) => message.output_interface(index),
+            Kind::Passed => message.kind(RouteType::Throw),
+            Kind::Stopped | Kind::Through(_) => message.kind(RouteType::Unreachable),
+        };
+        let added = handle.route().add(message.build()).replace().execute().await;
+        added.map_err(failed(format!("add the route to `{network}`")))?;
+    }
+    Ok(())
+}
+
+async fn ours(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
+    let all = handle.route().get(RouteMessageBuilder::<Ipv6Addr>::new().build()).execute();
+    let ours = all.try_filter(|message| std::future::ready(message.header.protocol == PROTOCOL));
+    ours.try_collect().await.map_err(failed("list the IPv6 routes"))
+}
+
+fn parse(message: &RouteMessage) -> Option<Route> {
+    let start = message.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(RouteAddress::Inet6(address)) => Some(*address),
+        _ => None,
+    });
+    let length = message.header.destination_prefix_length;
+    let network = Ipv6Net::new(start.unwrap_or(Ipv6Addr::UNSPECIFIED), length).ok()?;
+    Some((message.header.table, network, routes::kind(message)?))
+}

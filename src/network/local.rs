@@ -1,0 +1,63 @@
+//! This host's own addresses and its router. Changes nothing.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use futures_util::TryStreamExt;
+use ipnet::Ipv4Net;
+use rtnetlink::RouteMessageBuilder;
+use rtnetlink::packet_route::address::{
+    AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope,
+};
+
+use super::netlink::{failed, with_handle};
+use super::{NetworkError, device, is_internal, routes};
+
+/// Returns the addresses at which other hosts might reach this one, IPv4 first.
+///
+/// # Errors
+/// [`NetworkError::Kernel`] if they cannot be read.
+pub async fn local_addresses(pool: Ipv4Net) -> Result<BTreeSet<IpAddr>, NetworkError> {
+    with_handle(|handle| async move {
+        let links = device::links(&handle).await?;
+        let internal = links.iter().filter(|link| is_internal(&link.name)).map(|link| link.index);
+        let internal: BTreeSet<u32> = internal.collect();
+        let all = handle.address().get().execute().try_collect::<Vec<_>>().await;
+        let all = all.map_err(failed("list the addresses"))?;
+        let outer = all.iter().filter(|message| !internal.contains(&message.header.index));
+        // The pool's address may be on `lo`, and leads into the tunnels themselves.
+        let in_pool = |ip: &IpAddr| matches!(ip, IpAddr::V4(ip) if pool.contains(ip));
+        Ok(outer.filter_map(usable).filter(|ip| !in_pool(ip)).collect())
+    })
+    .await
+}
+
+fn usable(message: &AddressMessage) -> Option<IpAddr> {
+    let unusable = AddressHeaderFlags::Tentative | AddressHeaderFlags::Deprecated;
+    if message.header.scope != AddressScope::Universe || message.header.flags.intersects(unusable) {
+        return None;
+    }
+    // On a point-to-point link, `Address` is the other end and `Local` ours.
+    let found = message.attributes.iter().filter_map(|attribute| match attribute {
+        AddressAttribute::Local(ip) => Some((0, *ip)),
+        AddressAttribute::Address(ip) => Some((1, *ip)),
+        _ => None,
+    });
+    found.min().map(|(_, ip)| ip)
+}
+
+/// Returns the gateway of the default IPv4 route.
+///
+/// # Errors
+/// [`NetworkError::Kernel`] if the routes cannot be read.
+pub async fn default_router() -> Result<Option<Ipv4Addr>, NetworkError> {
+    with_handle(|handle| async move {
+        let all = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
+        let all: Vec<_> = all.try_collect().await.map_err(failed("list the routes"))?;
+        let main = all.iter().filter(|route| routes::is_main(route));
+        // The kernel lists the route with the lowest metric first.
+        let mut defaults = main.filter(|route| route.header.destination_prefix_length == 0);
+        Ok(defaults.find_map(|route| route.attributes.iter().find_map(routes::gateway)))
+    })
+    .await
+}

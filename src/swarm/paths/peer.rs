@@ -1,0 +1,365 @@
+//! Chooses the path to one member. Pure: takes the time, and returns which paths to ping.
+//!
+//! A working path is pinged only occasionally, or when packets on it get no response. Without a direct path, both hosts
+//! keep pinging all addresses of the other one. Each ping also opens the sender's router for the pings of the other
+//! side (UDP hole punching).
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use muster_core::model::NEARBY;
+
+/// Interval between pings of a working path. It keeps the mappings of routers alive, which last at least 30 s.
+const HEARTBEAT: Duration = Duration::from_secs(20);
+/// Interval between pings that get no response.
+const RETRY: Duration = Duration::from_millis(200);
+/// Time, plus two round trips, for which packets may get no response. The path is then pinged, and given up after twice
+/// this time.
+const PATIENCE: Duration = Duration::from_millis(300);
+/// Number of packets without a response that count as silence. Each of the two connections may end an exchange with an
+/// acknowledgement, which is never answered.
+const UNANSWERED_MIN: u32 = 3;
+/// Maximum interval between searches: without a path, with a relayed one, and with a direct one.
+const SEARCH_DOWN: Duration = Duration::from_secs(2);
+const SEARCH_RELAYED: Duration = Duration::from_secs(10);
+const SEARCH_DIRECT: Duration = Duration::from_secs(120);
+/// Number of searches in quick succession after a change, even if a direct path is found. One lost packet must not hide
+/// a faster path.
+const SEARCHES_MIN: u32 = 3;
+/// Time after which a path that is not in use no longer belongs to the member.
+const EXPIRY: Duration = Duration::from_secs(90);
+/// Minimum age of the last response for another check that the member asks for. Two hosts that use different paths
+/// would otherwise keep asking each other.
+const RECHECK: Duration = Duration::from_secs(1);
+/// Number of round trips from which the shortest is taken. Queues and busy processors only add time.
+const SAMPLES_MAX: usize = 16;
+/// Number of round trips before a member counts as distant.
+const SAMPLES_MIN: usize = 8;
+/// Maximum number of pings per path that wait for a response.
+const PENDING_MAX: usize = 16;
+/// Maximum number of paths besides the addresses that the member announces.
+const LEARNED_MAX: usize = 8;
+/// Number of searches after which such a path is forgotten. Its address may belong to somebody else by now.
+const MISSED_MAX: u32 = 8;
+
+/// One way to reach a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    Direct(SocketAddr),
+    /// Through the member with this index.
+    Relay(usize),
+}
+
+#[derive(Debug)]
+struct Candidate {
+    way: Way,
+    /// Whether the member announces this address.
+    is_listed: bool,
+    /// The address of this host that the member uses. Its firewall may reject packets from another one.
+    local: Option<IpAddr>,
+    pending: VecDeque<(u64, Instant)>,
+    samples: VecDeque<Duration>,
+    answered: Option<Instant>,
+    /// Number of searches in a row without a response.
+    n_missed: u32,
+}
+
+impl Candidate {
+    fn round_trip(&self) -> Option<Duration> {
+        self.samples.iter().min().copied()
+    }
+
+    /// Returns the round-trip time once it is certain whether the member is nearby.
+    fn distance(&self) -> Option<Duration> {
+        self.round_trip().filter(|time| *time < NEARBY || self.samples.len() >= SAMPLES_MIN)
+    }
+
+    fn has_answered(&self, now: Instant, within: Duration) -> bool {
+        self.answered.is_some_and(|at| now - at < within)
+    }
+}
+
+/// The paths to one member.
+#[derive(Debug)]
+pub(super) struct Peer {
+    candidates: Vec<Candidate>,
+    /// Where packets go. It stays when the path fails, because that path is the most likely to return.
+    active: Option<Way>,
+    is_up: bool,
+    /// Number of packets sent since the last one arrived, and the time at which there were [`UNANSWERED_MIN`].
+    unanswered: (u32, Instant),
+    /// Since when the active path is being pinged.
+    checking: Option<Instant>,
+    next_ping: Instant,
+    next_search: Instant,
+    n_searches: u32,
+    /// This host's address as the member sees it.
+    seen: Option<SocketAddr>,
+}
+
+impl Peer {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            candidates: Vec::new(),
+            active: None,
+            is_up: false,
+            unanswered: (0, now),
+            checking: None,
+            next_ping: now,
+            next_search: now,
+            n_searches: 0,
+            seen: None,
+        }
+    }
+
+    /// Returns the path for packets, even if it has failed.
+    pub(super) fn active(&self) -> Option<Way> {
+        self.active
+    }
+
+    /// Returns the path for packets if it works.
+    pub(super) fn working(&self) -> Option<Way> {
+        self.active.filter(|_| self.is_up)
+    }
+
+    pub(super) fn seen(&self) -> Option<SocketAddr> {
+        self.seen.filter(|_| matches!(self.working(), Some(Way::Direct(_))))
+    }
+
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        self.find(self.active?)?.round_trip()
+    }
+
+    /// See [`Path::distance`](super::Path::distance).
+    pub(super) fn distance(&self) -> Option<Duration> {
+        self.find(self.active?)?.distance()
+    }
+
+    /// Returns the source address for packets on a path, or `None` to let the kernel choose.
+    pub(super) fn local(&self, way: Way) -> Option<IpAddr> {
+        self.find(way)?.local
+    }
+
+    /// Returns true if packets from `address` belong to this member.
+    pub(super) fn owns(&self, now: Instant, address: SocketAddr) -> bool {
+        let way = Way::Direct(address);
+        self.active == Some(way) || self.find(way).is_some_and(|one| one.has_answered(now, EXPIRY))
+    }
+
+    pub(super) fn has_ipv6(&self) -> bool {
+        self.candidates.iter().any(|one| matches!(one.way, Way::Direct(SocketAddr::V6(_))))
+    }
+
+    /// Sets the addresses that the member announces.
+    pub(super) fn list(&mut self, now: Instant, addresses: &[SocketAddr]) {
+        let ways: Vec<Way> = addresses.iter().copied().map(Way::Direct).collect();
+        let is_new = ways.iter().any(|way| self.find(*way).is_none_or(|one| !one.is_listed));
+        let active = self.active;
+        self.candidates.retain_mut(|one| {
+            let was_listed = std::mem::replace(&mut one.is_listed, ways.contains(&one.way));
+            one.is_listed || !was_listed || Some(one.way) == active
+        });
+        for way in ways {
+            self.entry(way).is_listed = true;
+        }
+        if is_new {
+            self.search_again(now);
+        }
+    }
+
+    /// Adds an address from which the member has connected.
+    pub(super) fn learn(&mut self, now: Instant, address: SocketAddr) {
+        if self.find(Way::Direct(address)).is_none() {
+            self.entry(Way::Direct(address));
+            self.search_again(now);
+        }
+    }
+
+    /// Searches at once, and restarts the backoff.
+    pub(super) fn search_again(&mut self, now: Instant) {
+        (self.next_search, self.n_searches) = (now, 0);
+    }
+
+    /// Sends packets to `address` until a path is found.
+    pub(super) fn fall_back(&mut self, address: SocketAddr) {
+        if !self.is_up {
+            self.entry(Way::Direct(address));
+            self.active = Some(Way::Direct(address));
+        }
+    }
+
+    /// Gives up the active path.
+    pub(super) fn fail(&mut self, now: Instant) {
+        (self.is_up, self.checking) = (false, None);
+        // This host may have lost the address.
+        self.candidates.iter_mut().for_each(|one| one.local = None);
+        self.search_again(now);
+    }
+
+    /// Notes that a packet was sent to the member.
+    pub(super) fn sent(&mut self, now: Instant) {
+        let (n, since) = self.unanswered;
+        self.unanswered = (n.saturating_add(1), if n < UNANSWERED_MIN { now } else { since });
+    }
+
+    /// Notes that a packet of the member arrived.
+    pub(super) fn heard(&mut self) {
+        self.unanswered.0 = 0;
+    }
+
+    /// Returns how long packets have been without a response.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        let (n_unanswered, since) = self.unanswered;
+        if n_unanswered >= UNANSWERED_MIN { now - since } else { Duration::ZERO }
+    }
+
+    /// Notes that a ping is sent.
+    pub(super) fn pinged(&mut self, now: Instant, way: Way, number: u64) {
+        let pending = &mut self.entry(way).pending;
+        pending.truncate(PENDING_MAX - 1);
+        pending.push_front((number, now));
+    }
+
+    /// Processes a ping. Returns true if its path has to be pinged too: anybody could have replayed the ping, so only a
+    /// response proves that the member is there.
+    pub(super) fn handle_ping(&mut self, now: Instant, way: Way) -> bool {
+        let is_recent = self.active.and_then(|active| self.find(active));
+        let is_recent = is_recent.is_some_and(|active| active.has_answered(now, RECHECK));
+        // The member tries another path. Perhaps our packets no longer arrive.
+        if self.is_up && self.active != Some(way) && !is_recent {
+            self.check(now);
+        }
+        let is_up = self.is_up;
+        let candidate = self.entry(way);
+        let is_proven = is_up && candidate.has_answered(now, EXPIRY / 2);
+        !is_proven && candidate.pending.front().is_none_or(|(_, at)| now - *at >= RETRY / 4)
+    }
+
+    /// Processes a pong that arrived at the address `local`. Returns false if it answers no pending ping.
+    pub(super) fn handle_pong(
+        &mut self,
+        now: Instant,
+        (way, local): (Way, Option<IpAddr>),
+        number: u64,
+        seen: Option<SocketAddr>,
+    ) -> bool {
+        let Some(candidate) = self.candidates.iter_mut().find(|one| one.way == way) else {
+            return false;
+        };
+        let Some(at) = candidate.pending.iter().position(|(sent, _)| *sent == number) else {
+            return false;
+        };
+        candidate.samples.truncate(SAMPLES_MAX - 1);
+        candidate.samples.push_front(now - candidate.pending[at].1);
+        // Older pings were lost.
+        candidate.pending.truncate(at);
+        (candidate.answered, candidate.local, candidate.n_missed) = (Some(now), local, 0);
+        if !self.is_up || self.active == Some(way) || self.is_better(way) {
+            (self.active, self.is_up, self.checking, self.seen) = (Some(way), true, None, seen);
+            self.heard();
+        }
+        true
+    }
+
+    /// Returns the paths to ping now. `relays` returns members that might relay, given the number of searches so far.
+    pub(super) fn due(&mut self, now: Instant, relays: impl FnOnce(u32) -> Vec<usize>) -> Vec<Way> {
+        let mut due: Vec<Way> = self.watch(now).into_iter().collect();
+        if now < self.next_search {
+            return due;
+        }
+        let pause_max = match self.working() {
+            None => SEARCH_DOWN,
+            Some(Way::Relay(_)) => SEARCH_RELAYED,
+            Some(Way::Direct(_)) => SEARCH_DIRECT,
+        };
+        let backoff = RETRY.saturating_mul(1 << self.n_searches.min(16));
+        let is_settled = pause_max == SEARCH_DIRECT && self.n_searches >= SEARCHES_MIN;
+        self.next_search = now + if is_settled { pause_max } else { backoff.min(pause_max) };
+        let active = self.active;
+        self.candidates.retain_mut(|one| {
+            one.n_missed = one.n_missed.saturating_add(1);
+            one.is_listed || Some(one.way) == active || one.n_missed <= MISSED_MAX
+        });
+        let direct = self.candidates.iter().map(|one| one.way);
+        let mut ways: Vec<Way> = direct.filter(|way| matches!(way, Way::Direct(_))).collect();
+        // The member may just be starting, so direct paths get a head start.
+        let is_first = self.active.is_none() && self.n_searches == 0;
+        if pause_max != SEARCH_DIRECT && !is_first {
+            ways.extend(relays(self.n_searches).into_iter().map(Way::Relay));
+        }
+        self.n_searches = self.n_searches.saturating_add(1);
+        ways.retain(|way| !due.contains(way));
+        due.extend(ways);
+        due
+    }
+
+    /// Returns true while [`Peer::due`] should be called more often than usual.
+    pub(super) fn is_busy(&self) -> bool {
+        self.checking.is_some() || self.n_searches <= SEARCHES_MIN
+    }
+
+    /// Returns the active path if it has to be pinged, and gives it up if it does not respond.
+    fn watch(&mut self, now: Instant) -> Option<Way> {
+        let active = self.find(self.working()?)?;
+        let patience = PATIENCE + active.round_trip().unwrap_or_default() * 2;
+        let is_silent = self.silence(now) >= patience;
+        if is_silent || !active.has_answered(now, HEARTBEAT) || active.distance().is_none() {
+            self.check(now);
+        }
+        if now - self.checking? >= patience * 2 {
+            self.fail(now);
+            return None;
+        }
+        if now < self.next_ping {
+            return None;
+        }
+        self.next_ping = now + RETRY;
+        self.active
+    }
+
+    fn check(&mut self, now: Instant) {
+        self.checking.get_or_insert(now);
+    }
+
+    /// A direct path beats a relayed one. Among equals, a path must be clearly faster, so that noise causes no switch.
+    fn is_better(&self, way: Way) -> bool {
+        let time = |way| self.find(way).and_then(Candidate::round_trip);
+        match (way, self.active) {
+            (Way::Direct(_), Some(Way::Relay(_))) | (_, None) => true,
+            (Way::Relay(_), Some(Way::Direct(_))) => false,
+            (_, Some(active)) => time(way)
+                .zip(time(active))
+                .is_some_and(|(new, old)| new * 4 / 3 + Duration::from_millis(1) < old),
+        }
+    }
+
+    fn find(&self, way: Way) -> Option<&Candidate> {
+        self.candidates.iter().find(|one| one.way == way)
+    }
+
+    /// Returns a candidate, which is added if necessary. It then replaces the one that has been silent the longest.
+    fn entry(&mut self, way: Way) -> &mut Candidate {
+        if let Some(at) = self.candidates.iter().position(|one| one.way == way) {
+            return &mut self.candidates[at];
+        }
+        let learned = self.candidates.iter().enumerate();
+        let learned = learned.filter(|(_, one)| !one.is_listed && Some(one.way) != self.active);
+        if learned.clone().count() >= LEARNED_MAX
+            && let Some((at, _)) = learned.min_by_key(|(_, one)| one.answered)
+        {
+            self.candidates.remove(at);
+        }
+        let at = self.candidates.len();
+        self.candidates.push(Candidate {
+            way,
+            is_listed: false,
+            local: None,
+            pending: VecDeque::new(),
+            samples: VecDeque::new(),
+            answered: None,
+            n_missed: 0,
+        });
+        &mut self.candidates[at]
+    }
+}

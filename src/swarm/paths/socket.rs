@@ -1,0 +1,342 @@
+//! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, and relays packets for
+//! other members. [`Table`] makes the decisions.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::io::{self, IoSliceMut};
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use quinn::udp::{RecvMeta, Transmit};
+use quinn::{AsyncUdpSocket, UdpPoller};
+use tokio::sync::{Notify, watch};
+
+use super::peer::Way;
+use super::table::{Hop, Outbox, Path, Table, index_of};
+use super::wire::{self, HEADER, Kind, OwnKey};
+use crate::random::random_bytes;
+use muster_core::model::{Contact, HostId};
+
+/// Interval of the timer: while a path is being checked or searched, and otherwise.
+const TICK_BUSY: Duration = Duration::from_millis(50);
+const TICK_IDLE: Duration = Duration::from_millis(250);
+
+/// The paths to the other members.
+pub struct Paths {
+    socket: Arc<dyn AsyncUdpSocket>,
+    /// An IPv6 socket uses IPv4-mapped addresses for IPv4.
+    is_ipv6: bool,
+    table: Mutex<Table>,
+    changes: watch::Sender<u64>,
+    wake: Notify,
+    /// Packets that arrived in one buffer with those of another sender. Emptied before the socket is read again.
+    backlog: Mutex<VecDeque<(RecvMeta, Vec<u8>)>>,
+}
+
+impl fmt::Debug for Paths {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Paths").finish_non_exhaustive()
+    }
+}
+
+/// Removes the IPv4 mapping from an address.
+fn canonical(address: SocketAddr) -> SocketAddr {
+    match address.ip().to_canonical() {
+        ip @ IpAddr::V4(_) => SocketAddr::new(ip, address.port()),
+        IpAddr::V6(_) => address,
+    }
+}
+
+/// Returns true if an address is the alias of a member.
+pub(crate) fn is_alias(address: SocketAddr) -> bool {
+    index_of(canonical(address)).is_some()
+}
+
+impl Paths {
+    /// Wraps a socket. `secret` is this host's private key for probes.
+    pub(crate) fn new(
+        socket: Arc<dyn AsyncUdpSocket>,
+        me: &HostId,
+        secret: [u8; 32],
+    ) -> io::Result<Self> {
+        let table = Table::new(me, OwnKey::new(secret), u64::from_ne_bytes(random_bytes()));
+        Ok(Self {
+            is_ipv6: socket.local_addr()?.is_ipv6(),
+            socket,
+            table: Mutex::new(table),
+            changes: watch::channel(0).0,
+            wake: Notify::new(),
+            backlog: Mutex::default(),
+        })
+    }
+
+    /// Returns the public key that other members need; see [`Contact::key`].
+    pub fn key(&self) -> String {
+        self.with(|table| table.public_key())
+    }
+
+    /// Sets the members to which paths are kept.
+    pub fn set_contacts(&self, contacts: &BTreeMap<HostId, Contact>) {
+        self.with(|table| table.set_contacts(Instant::now(), contacts));
+        self.wake.notify_one();
+    }
+
+    /// Adds an address at which a member may be.
+    pub fn learn(&self, host: &HostId, address: SocketAddr) {
+        self.with(|table| table.learn(Instant::now(), host, canonical(address)));
+    }
+
+    /// Searches all paths again, after an address of this host has changed.
+    pub fn search_again(&self) {
+        self.with(|table| table.search_again(Instant::now()));
+        self.wake.notify_one();
+    }
+
+    /// Returns the paths to all members that have announced a key.
+    pub fn all(&self) -> BTreeMap<HostId, Path> {
+        self.with(|table| table.paths())
+    }
+
+    /// Returns true if a member is reached over IPv6.
+    pub fn uses_ipv6(&self) -> bool {
+        self.with(|table| table.uses_ipv6())
+    }
+
+    /// Returns a receiver that is notified whenever a path changes.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// See [`Table::is_searching`].
+    pub(crate) fn is_searching(&self, host: &HostId) -> bool {
+        self.with(|table| table.is_searching(host))
+    }
+
+    /// See [`Table::target`].
+    pub(crate) fn target(&self, host: &HostId, hint: SocketAddr) -> Option<SocketAddr> {
+        self.with(|table| table.target(host, canonical(hint)))
+    }
+
+    /// See [`Table::is_owned`].
+    pub(crate) fn is_owned(&self, address: SocketAddr) -> bool {
+        self.with(|table| table.is_owned(canonical(address)))
+    }
+
+    /// For an alias, returns how long its packets have been without a response.
+    pub(crate) fn silence(&self, address: SocketAddr) -> Duration {
+        let silence = |index| self.with(|table| table.silence(Instant::now(), index));
+        index_of(canonical(address)).map(silence).unwrap_or_default()
+    }
+
+    /// For an alias, returns where its packets go next, and whether they might use IPv6 later.
+    pub(crate) fn next_hop(&self, address: SocketAddr) -> Option<(SocketAddr, bool)> {
+        let index = index_of(canonical(address))?;
+        let (hop, has_ipv6) = self.with(|table| table.describe(index))?;
+        Some((hop.to, has_ipv6 && self.is_ipv6))
+    }
+
+    /// Returns the real address of a member, given the address of its connection. A real address is remembered as a
+    /// path to try.
+    pub(crate) fn source(&self, host: &HostId, address: SocketAddr) -> SocketAddr {
+        let address = canonical(address);
+        if !is_alias(address) {
+            self.learn(host, address);
+        }
+        self.next_hop(address).map_or(address, |(hop, _)| hop)
+    }
+
+    /// Sends probes until dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut poller = Arc::clone(&self.socket).create_io_poller();
+        loop {
+            // An error would also stop QUIC, which reports it.
+            let _ = std::future::poll_fn(|cx| poller.as_mut().poll_writable(cx)).await;
+            let mut out = Outbox::new();
+            let is_busy = self.with(|table| table.tick(Instant::now(), &mut out));
+            self.send_probes(out);
+            let pause = if is_busy { TICK_BUSY } else { TICK_IDLE };
+            let _ = tokio::time::timeout(pause, self.wake.notified()).await;
+        }
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&mut Table) -> T) -> T {
+        // A panic leaves no partial entries.
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = table.changes();
+        let result = work(&mut table);
+        let after = table.changes();
+        drop(table);
+        if after != before {
+            self.changes.send_replace(after);
+        }
+        result
+    }
+
+    /// Converts an address to the family of the socket.
+    fn native(&self, address: SocketAddr) -> SocketAddr {
+        match address {
+            SocketAddr::V4(v4) if self.is_ipv6 => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
+            SocketAddr::V4(_) | SocketAddr::V6(_) => address,
+        }
+    }
+
+    fn send_probes(&self, probes: Outbox) {
+        for (hop, packet) in probes {
+            // Probes are repeated if they are lost.
+            let _ = self.send(hop, &packet, None);
+        }
+    }
+
+    /// Sends one packet, or several of `size` bytes each.
+    fn send(&self, hop: Hop, packets: &[u8], size: Option<usize>) -> io::Result<()> {
+        if hop.to.is_ipv6() && !self.is_ipv6 {
+            return Ok(());
+        }
+        let mut framed = Vec::new();
+        let (contents, segment_size) = match hop.relayed_to {
+            None => (packets, size),
+            Some(tag) => {
+                let each = packets.chunks(size.unwrap_or(packets.len()).max(1));
+                framed.reserve(packets.len() + each.len() * HEADER);
+                for packet in each {
+                    framed.extend_from_slice(&wire::header(Kind::Forward, tag));
+                    framed.extend_from_slice(packet);
+                }
+                (framed.as_slice(), size.map(|size| size + HEADER))
+            }
+        };
+        let (destination, src_ip) = (self.native(hop.to), hop.from);
+        self.socket.try_send(&Transmit { destination, ecn: None, contents, segment_size, src_ip })
+    }
+
+    /// Handles the packets in a buffer that are not for QUIC, and moves the others to its start. The kernel merges
+    /// consecutive packets from one address (GRO), whatever they contain.
+    fn sort(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
+        let (from, stride) = (canonical(meta.addr), meta.stride.max(1));
+        let received = *meta;
+        meta.len = 0;
+        if is_alias(from) {
+            return;
+        }
+        let (mut out, mut start) = (Outbox::new(), 0);
+        while start < received.len {
+            let header = wire::parse(&buffer[start..received.len.min(start + stride)]);
+            let same = buffer[start..received.len].chunks(stride);
+            let length: usize =
+                same.take_while(|p| wire::parse(p) == header).map(<[u8]>::len).sum();
+            let run = start..start + length;
+            start = run.end;
+            match header {
+                None => {
+                    let addr = self.native(self.with(|table| table.incoming(from)));
+                    self.keep(buffer, meta, RecvMeta { addr, len: length, ..received }, run.start);
+                }
+                Some((Kind::Probe, _)) => {
+                    let path = (Way::Direct(from), received.dst_ip);
+                    for packet in buffer[run].chunks(stride) {
+                        self.with(|table| table.probe(Instant::now(), path, packet, &mut out));
+                    }
+                }
+                Some((Kind::Forward, target)) => self.relay(&mut buffer[run], stride, from, target),
+                Some((Kind::Forwarded, source)) => {
+                    for at in run.clone().step_by(stride) {
+                        let inner = at + HEADER..run.end.min(at + stride);
+                        let (len, packet) = (inner.len(), &buffer[inner]);
+                        let alias = self.with(|table| {
+                            table.forwarded(Instant::now(), (from, source), packet, &mut out)
+                        });
+                        let Some(addr) = alias.map(|alias| self.native(alias)) else { continue };
+                        let packet = RecvMeta { addr, len, stride: len.max(1), ..received };
+                        self.keep(buffer, meta, packet, at + HEADER);
+                    }
+                }
+            }
+        }
+        self.send_probes(out);
+    }
+
+    /// Appends the packets `more` at `start` to those that `kept` describes, or else to the backlog.
+    fn keep(&self, buffer: &mut [u8], kept: &mut RecvMeta, more: RecvMeta, start: usize) {
+        let bytes = start..start + more.len;
+        if kept.len == 0 {
+            *kept = RecvMeta { len: 0, ..more };
+        }
+        // Only the last packet of a buffer may be shorter than the others.
+        let fits = more.stride == kept.stride || more.len <= kept.stride.min(more.stride);
+        if kept.addr != more.addr || !fits || !kept.len.is_multiple_of(kept.stride.max(1)) {
+            let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+            return backlog.push_back((more, buffer[bytes].to_vec()));
+        }
+        if start != kept.len {
+            buffer.copy_within(bytes, kept.len);
+        }
+        kept.len += more.len;
+    }
+
+    /// Relays packets of `stride` bytes each. Like a router, drops what the socket has no room for.
+    fn relay(&self, packets: &mut [u8], stride: usize, from: SocketAddr, target: wire::Tag) {
+        let found = self.with(|table| table.forward(Instant::now(), from, target));
+        let Some((hop, sender)) = found else { return };
+        for packet in packets.chunks_mut(stride) {
+            packet[..HEADER].copy_from_slice(&wire::header(Kind::Forwarded, sender));
+        }
+        for batch in packets.chunks(stride * self.socket.max_transmit_segments()) {
+            let _ = self.send(hop, batch, (batch.len() > stride).then_some(stride));
+        }
+    }
+}
+
+impl AsyncUdpSocket for Paths {
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let Some(index) = index_of(canonical(transmit.destination)) else {
+            return self.socket.try_send(transmit);
+        };
+        match self.with(|table| table.outgoing(Instant::now(), index)) {
+            Some(hop) => self.send(hop, transmit.contents, transmit.segment_size),
+            // To QUIC, this is a lost packet.
+            None => Ok(()),
+        }
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buffers: &mut [IoSliceMut<'_>],
+        metas: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let waiting = self.backlog.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        if let Some((meta, bytes)) = waiting {
+            buffers[0][..bytes.len()].copy_from_slice(&bytes);
+            metas[0] = meta;
+            return Poll::Ready(Ok(1));
+        }
+        let n = ready!(self.socket.poll_recv(cx, buffers, metas))?;
+        for (buffer, meta) in buffers.iter_mut().zip(metas).take(n) {
+            self.sort(buffer, meta);
+        }
+        Poll::Ready(Ok(n))
+    }
+
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Arc::clone(&self.socket).create_io_poller()
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.socket.max_transmit_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.socket.max_receive_segments()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.socket.may_fragment()
+    }
+}

@@ -1,0 +1,354 @@
+//! The paths to all members: which member a packet belongs to, and where it goes. Pure.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use data_encoding::HEXLOWER;
+
+use super::peer::{Peer, Way};
+use super::wire::{self, Kind, OwnKey, Probe, SharedKey, Tag};
+use muster_core::model::{Contact, HostId};
+
+/// Number of relays that one search tries: the nearest one, and two others in turn.
+const RELAYS_TRIED: usize = 3;
+/// Maximum number of announced addresses per member that are tried.
+const LISTED_MAX: usize = 24;
+
+/// How packets reach a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Route {
+    /// They go to this address.
+    Direct(SocketAddr),
+    /// This member relays them.
+    Relayed(HostId),
+}
+
+/// What is known about the path to a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Path {
+    /// `None` while no path works.
+    pub route: Option<Route>,
+    /// Shortest recent round trip on the last working path.
+    pub round_trip: Option<Duration>,
+    /// The same, but only once it is certain whether the member is nearby.
+    pub distance: Option<Duration>,
+    /// This host's address as the member sees it on a direct path.
+    pub seen: Option<SocketAddr>,
+}
+
+/// Where to send a packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Hop {
+    pub(super) to: SocketAddr,
+    /// Source address; `None` lets the kernel choose.
+    pub(super) from: Option<IpAddr>,
+    /// The final recipient, if `to` is a relay.
+    pub(super) relayed_to: Option<Tag>,
+}
+
+/// Probes to send.
+pub(super) type Outbox = Vec<(Hop, Vec<u8>)>;
+
+struct Member {
+    host: HostId,
+    tag: Tag,
+    /// Its public key and the shared one. `None` after it was removed or downgraded; its last path stays in use.
+    keys: Option<(String, SharedKey)>,
+    peer: Peer,
+}
+
+/// The paths to all members.
+pub(super) struct Table {
+    me: Tag,
+    key: OwnKey,
+    /// Never shrinks, because aliases contain the index.
+    members: Vec<Member>,
+    by_tag: HashMap<Tag, usize>,
+    /// The member that has answered a ping at each address.
+    owners: HashMap<SocketAddr, usize>,
+    /// Number of the last ping.
+    number: u64,
+    /// Increases whenever a path or an owner changes.
+    changes: u64,
+}
+
+/// Returns the alias of a member. Addresses in 0.0.0.0/8 belong to no host (RFC 1122, 3.2.1.3).
+fn alias(index: usize) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::from(index as u32 + 1), 1))
+}
+
+/// Returns the index in an alias, or `None` for a real address.
+pub(super) fn index_of(address: SocketAddr) -> Option<usize> {
+    let IpAddr::V4(ip) = address.ip() else { return None };
+    (ip.octets()[0] == 0).then(|| u32::from(ip).checked_sub(1)).flatten().map(|n| n as usize)
+}
+
+impl Table {
+    /// Creates an empty table. Pings are numbered from `number`, which must be random so that old pongs are worthless.
+    pub(super) fn new(me: &HostId, key: OwnKey, number: u64) -> Self {
+        let (members, by_tag, owners) = Default::default();
+        Self { me: Tag::of(me), key, members, by_tag, owners, number, changes: 0 }
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    pub(super) fn public_key(&self) -> String {
+        HEXLOWER.encode(&self.key.public())
+    }
+
+    /// Sets the members to which paths are kept.
+    pub(super) fn set_contacts(&mut self, now: Instant, contacts: &BTreeMap<HostId, Contact>) {
+        for member in self.members.iter_mut().filter(|one| !contacts.contains_key(&one.host)) {
+            member.keys = None;
+            member.peer.fail(now);
+        }
+        for (host, Contact { key, addresses, names: _ }) in contacts {
+            let tag = Tag::of(host);
+            let index = *self.by_tag.entry(tag).or_insert_with(|| {
+                let (host, peer) = (host.clone(), Peer::new(now));
+                self.members.push(Member { host, tag, keys: None, peer });
+                self.members.len() - 1
+            });
+            let member = &mut self.members[index];
+            if member.keys.as_ref().is_none_or(|(known, _)| known != key) {
+                let public = HEXLOWER.decode(key.as_bytes()).ok().and_then(|k| k.try_into().ok());
+                let shared = public.and_then(|public| self.key.share(public));
+                member.keys = shared.map(|shared| (key.clone(), shared));
+            }
+            let real = addresses.iter().copied().filter(|address| index_of(*address).is_none());
+            member.peer.list(now, &real.take(LISTED_MAX).collect::<Vec<_>>());
+        }
+    }
+
+    /// Adds an address at which a member may be.
+    pub(super) fn learn(&mut self, now: Instant, host: &HostId, address: SocketAddr) {
+        if let Some(index) = self.index(host) {
+            self.members[index].peer.learn(now, address);
+        }
+    }
+
+    /// Searches all paths again.
+    pub(super) fn search_again(&mut self, now: Instant) {
+        self.members.iter_mut().for_each(|member| member.peer.search_again(now));
+    }
+
+    /// Returns the paths to all members with a key.
+    pub(super) fn paths(&self) -> BTreeMap<HostId, Path> {
+        let path = |peer: &Peer| Path {
+            route: peer.working().map(|way| match way {
+                Way::Direct(address) => Route::Direct(address),
+                Way::Relay(relay) => Route::Relayed(self.members[relay].host.clone()),
+            }),
+            round_trip: peer.round_trip(),
+            distance: peer.distance(),
+            seen: peer.seen(),
+        };
+        let keyed = self.members.iter().filter(|member| member.keys.is_some());
+        keyed.map(|member| (member.host.clone(), path(&member.peer))).collect()
+    }
+
+    pub(super) fn uses_ipv6(&self) -> bool {
+        let mut ways = self.members.iter().filter_map(|member| member.peer.active());
+        ways.any(|way| matches!(way, Way::Direct(SocketAddr::V6(_))))
+    }
+
+    /// Returns true if a member has a key but no working path.
+    pub(super) fn is_searching(&self, host: &HostId) -> bool {
+        let member = self.index(host).map(|index| &self.members[index]);
+        member.is_some_and(|member| member.keys.is_some() && member.peer.working().is_none())
+    }
+
+    /// Returns the address that QUIC has to dial for a host that is believed to be at `hint`. Returns `None` if another
+    /// member is there.
+    pub(super) fn target(&mut self, host: &HostId, hint: SocketAddr) -> Option<SocketAddr> {
+        let index = self.index(host);
+        if let Some(index) = index.filter(|index| self.members[*index].peer.working().is_some()) {
+            return Some(alias(index));
+        }
+        match self.owners.get(&hint).copied() {
+            None => Some(hint),
+            Some(owner) if Some(owner) == index => {
+                self.members[owner].peer.fall_back(hint);
+                Some(alias(owner))
+            }
+            Some(owner) if self.members[owner].peer.working() == Some(Way::Direct(hint)) => None,
+            Some(_) => {
+                self.owners.remove(&hint);
+                Some(hint)
+            }
+        }
+    }
+
+    /// Returns true if packets from this real address reach QUIC with an alias.
+    pub(super) fn is_owned(&self, address: SocketAddr) -> bool {
+        self.owners.contains_key(&address)
+    }
+
+    /// Returns how long the packets for a member have been without a response.
+    pub(super) fn silence(&self, now: Instant, index: usize) -> Duration {
+        self.members.get(index).map(|member| member.peer.silence(now)).unwrap_or_default()
+    }
+
+    /// Returns where the packets for a member go, and whether it has an IPv6 address.
+    pub(super) fn describe(&self, index: usize) -> Option<(Hop, bool)> {
+        let peer = &self.members.get(index)?.peer;
+        Some((self.hop(index, peer.active()?)?, peer.has_ipv6()))
+    }
+
+    /// Returns where to send a packet for a member.
+    pub(super) fn outgoing(&mut self, now: Instant, index: usize) -> Option<Hop> {
+        let peer = &mut self.members.get_mut(index)?.peer;
+        peer.sent(now);
+        let way = peer.active()?;
+        self.hop(index, way)
+    }
+
+    /// Returns the address under which QUIC sees a packet from `from`.
+    pub(super) fn incoming(&mut self, from: SocketAddr) -> SocketAddr {
+        self.sender(from).map_or(from, alias)
+    }
+
+    /// Returns where to relay a packet from `from` for the member `target`, and the tag of its sender. Only relays
+    /// between members that it reaches directly, so packets cannot loop.
+    pub(super) fn forward(
+        &mut self,
+        now: Instant,
+        from: SocketAddr,
+        target: Tag,
+    ) -> Option<(Hop, Tag)> {
+        let sender = self.sender(from)?;
+        let Member { tag, keys: Some(_), .. } = self.members[sender] else { return None };
+        let target = *self.by_tag.get(&target)?;
+        let Way::Direct(_) = self.members[target].peer.working()? else { return None };
+        Some((self.outgoing(now, target)?, tag))
+    }
+
+    /// Processes a packet that the member at `from` has relayed for `source`. Returns the address under which QUIC sees
+    /// it, or `None` if it is not for QUIC.
+    pub(super) fn forwarded(
+        &mut self,
+        now: Instant,
+        (from, source): (SocketAddr, Tag),
+        packet: &[u8],
+        out: &mut Outbox,
+    ) -> Option<SocketAddr> {
+        let relay = self.sender(from)?;
+        if wire::parse(packet).is_some() {
+            self.probe(now, (Way::Relay(relay), None), packet, out);
+            return None;
+        }
+        let source = *self.by_tag.get(&source)?;
+        self.members[source].peer.heard();
+        Some(alias(source))
+    }
+
+    /// Processes a probe that arrived on `way` at the address `local`.
+    pub(super) fn probe(
+        &mut self,
+        now: Instant,
+        (way, local): (Way, Option<IpAddr>),
+        packet: &[u8],
+        out: &mut Outbox,
+    ) -> Option<()> {
+        let (Kind::Probe, tag) = wire::parse(packet)? else { return None };
+        let index = *self.by_tag.get(&tag)?;
+        let Member { keys, peer, .. } = &mut self.members[index];
+        let direct = if let Way::Direct(address) = way { Some(address) } else { None };
+        match keys.as_ref()?.1.open(packet)? {
+            Probe::Ping { number } => {
+                // Our ping goes first. So we know the path before the member starts to use it.
+                if peer.handle_ping(now, way) {
+                    self.ping(now, index, (way, local), out);
+                }
+                self.send(index, (way, local), Probe::Pong { number, seen: direct }, out);
+            }
+            Probe::Pong { number, seen } => {
+                let before = peer.working();
+                peer.handle_pong(now, (way, local), number, seen).then_some(())?;
+                let is_switch = peer.working() != before;
+                let is_new = direct.is_some_and(|at| self.owners.insert(at, index) != Some(index));
+                self.changes += u64::from(is_switch || is_new);
+                if is_switch {
+                    tracing::debug!(host = %self.members[index].host, ?way, "using another path");
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Sends the pings that are due. Returns true if the next ones are due soon.
+    pub(super) fn tick(&mut self, now: Instant, out: &mut Outbox) -> bool {
+        let direct = self.members.iter().enumerate().filter_map(|(index, member)| {
+            let Way::Direct(_) = member.peer.working()? else { return None };
+            Some((member.peer.round_trip(), index))
+        });
+        let direct: Vec<_> = direct.collect();
+        let mut is_busy = false;
+        for index in 0..self.members.len() {
+            let Member { keys: Some(_), peer, .. } = &mut self.members[index] else { continue };
+            let before = peer.working();
+            let due = peer.due(now, |turn| relays(&direct, index, turn as usize));
+            self.changes += u64::from(peer.working() != before);
+            is_busy |= peer.is_busy();
+            for way in due {
+                let local = self.members[index].peer.local(way);
+                self.ping(now, index, (way, local), out);
+            }
+        }
+        let members = &self.members;
+        self.owners.retain(|address, owner| members[*owner].peer.owns(now, *address));
+        is_busy
+    }
+
+    fn ping(&mut self, now: Instant, index: usize, path: (Way, Option<IpAddr>), out: &mut Outbox) {
+        self.number = self.number.wrapping_add(1);
+        self.members[index].peer.pinged(now, path.0, self.number);
+        self.send(index, path, Probe::Ping { number: self.number }, out);
+    }
+
+    fn send(&self, index: usize, path: (Way, Option<IpAddr>), probe: Probe, out: &mut Outbox) {
+        let (Some(hop), Some((_, key))) = (self.hop(index, path.0), &self.members[index].keys)
+        else {
+            return;
+        };
+        let from = if hop.relayed_to.is_some() { hop.from } else { path.1 };
+        out.push((Hop { from, ..hop }, key.seal(self.me, probe)));
+    }
+
+    fn hop(&self, index: usize, way: Way) -> Option<Hop> {
+        let (first, way, relayed_to) = match way {
+            Way::Direct(_) => (index, way, None),
+            Way::Relay(relay) => {
+                (relay, self.members[relay].peer.active()?, Some(self.members[index].tag))
+            }
+        };
+        let Way::Direct(to) = way else { return None };
+        Some(Hop { to, from: self.members[first].peer.local(way), relayed_to })
+    }
+
+    /// Returns the member that sent a packet from `from`, and notes that it was heard.
+    fn sender(&mut self, from: SocketAddr) -> Option<usize> {
+        let index = *self.owners.get(&from)?;
+        self.members[index].peer.heard();
+        Some(index)
+    }
+
+    fn index(&self, host: &HostId) -> Option<usize> {
+        self.by_tag.get(&Tag::of(host)).copied()
+    }
+}
+
+/// Returns the members to try as relays to `target`, given those with a direct path and their round-trip times.
+fn relays(direct: &[(Option<Duration>, usize)], target: usize, turn: usize) -> Vec<usize> {
+    let mut all: Vec<_> = direct.iter().filter(|(_, index)| *index != target).collect();
+    all.sort_unstable();
+    if let [_, others @ ..] = all.as_mut_slice()
+        && !others.is_empty()
+    {
+        others.rotate_left(turn.wrapping_mul(RELAYS_TRIED - 1) % others.len());
+    }
+    all.into_iter().take(RELAYS_TRIED).map(|(_, index)| *index).collect()
+}

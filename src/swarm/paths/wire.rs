@@ -1,0 +1,175 @@
+//! Formats of the packets that share the UDP port with QUIC. Pure.
+//!
+//! Each starts like a long QUIC header with an unassigned version, so it cannot be mistaken for QUIC: one byte for its
+//! kind, [`MAGIC`], and the [`Tag`] of a host. Probes end with a MAC that only the two hosts can compute.
+
+use std::net::{IpAddr, SocketAddr};
+
+use ring::hmac;
+use x25519_dalek::{PublicKey, StaticSecret};
+
+use muster_core::model::{HostId, stable_hash};
+
+const MAGIC: [u8; 4] = *b"mstP";
+/// Length of the header in bytes. A relayed packet of QUIC's minimum size still fits into an MTU of 1280.
+pub(crate) const HEADER: usize = 1 + MAGIC.len() + 8;
+/// Length of the truncated HMAC-SHA-256 in bytes.
+const MAC: usize = 16;
+
+/// Short form of a host id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Tag(u64);
+
+impl Tag {
+    pub(super) fn of(host: &HostId) -> Self {
+        Self(stable_hash(&[host.as_str()]))
+    }
+}
+
+/// Kind of a packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A [`Probe`] from the tagged host.
+    Probe = 0xc1,
+    /// Asks the receiver to relay the rest of the packet to the tagged host.
+    Forward = 0xc2,
+    /// The rest of the packet was relayed from the tagged host.
+    Forwarded = 0xc3,
+}
+
+/// Returns a header.
+pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER] {
+    let mut header = [kind as u8; HEADER];
+    header[1..5].copy_from_slice(&MAGIC);
+    header[5..].copy_from_slice(&tag.0.to_be_bytes());
+    header
+}
+
+/// Parses the header of a packet. Returns `None` for QUIC and anything else.
+pub(super) fn parse(packet: &[u8]) -> Option<(Kind, Tag)> {
+    let [kind, m0, m1, m2, m3, tag @ ..] = *packet.first_chunk::<HEADER>()?;
+    if [m0, m1, m2, m3] != MAGIC {
+        return None;
+    }
+    let kind = [Kind::Probe, Kind::Forward, Kind::Forwarded].into_iter().find(|k| *k as u8 == kind);
+    Some((kind?, Tag(u64::from_be_bytes(tag))))
+}
+
+/// Tests a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Probe {
+    Ping {
+        number: u64,
+    },
+    /// Returns on the path that the ping took.
+    Pong {
+        number: u64,
+        /// Source address of the ping, unless it was relayed.
+        seen: Option<SocketAddr>,
+    },
+}
+
+/// This host's X25519 key.
+pub(super) struct OwnKey(StaticSecret);
+
+impl OwnKey {
+    pub(super) fn new(secret: [u8; 32]) -> Self {
+        Self(secret.into())
+    }
+
+    pub(super) fn public(&self) -> [u8; 32] {
+        PublicKey::from(&self.0).to_bytes()
+    }
+
+    /// Returns the key that this host shares with the owner of `public`, or `None` if that is a weak key.
+    pub(super) fn share(&self, public: [u8; 32]) -> Option<SharedKey> {
+        let shared = self.0.diffie_hellman(&public.into());
+        let key = || hmac::Key::new(hmac::HMAC_SHA256, shared.as_bytes());
+        shared.was_contributory().then(|| SharedKey(key()))
+    }
+}
+
+/// Authenticates the probes between two hosts.
+#[derive(Debug)]
+pub(super) struct SharedKey(hmac::Key);
+
+impl SharedKey {
+    /// Encodes a probe of the host `from`.
+    pub(super) fn seal(&self, from: Tag, probe: Probe) -> Vec<u8> {
+        let mut packet = header(Kind::Probe, from).to_vec();
+        let (is_pong, number, seen) = match probe {
+            Probe::Ping { number } => (false, number, None),
+            Probe::Pong { number, seen } => (true, number, seen),
+        };
+        packet.push(is_pong.into());
+        packet.extend(number.to_be_bytes());
+        if let Some(seen) = seen {
+            packet.extend(seen.port().to_be_bytes());
+            match seen.ip() {
+                IpAddr::V4(ip) => packet.extend(ip.octets()),
+                IpAddr::V6(ip) => packet.extend(ip.octets()),
+            }
+        }
+        let mac = hmac::sign(&self.0, &packet);
+        packet.extend(&mac.as_ref()[..MAC]);
+        packet
+    }
+
+    /// Decodes a probe. Returns `None` if it is forged or malformed.
+    pub(super) fn open(&self, packet: &[u8]) -> Option<Probe> {
+        let (signed, mac) = packet.split_last_chunk::<MAC>()?;
+        let expected = hmac::sign(&self.0, signed);
+        // One comparison of whole numbers does not reveal where they differ.
+        if u128::from_ne_bytes(*mac) != u128::from_ne_bytes(*expected.as_ref().first_chunk()?) {
+            return None;
+        }
+        let (kind, rest) = signed.get(HEADER..)?.split_first()?;
+        let (number, rest) = rest.split_first_chunk()?;
+        let number = u64::from_be_bytes(*number);
+        match kind {
+            0 => Some(Probe::Ping { number }),
+            1 => Some(Probe::Pong { number, seen: address(rest) }),
+            _ => None,
+        }
+    }
+}
+
+fn address(bytes: &[u8]) -> Option<SocketAddr> {
+    let (port, ip) = bytes.split_first_chunk()?;
+    let v4 = <[u8; 4]>::try_from(ip).map(IpAddr::from);
+    let ip = v4.or_else(|_| <[u8; 16]>::try_from(ip).map(IpAddr::from)).ok()?;
+    Some(SocketAddr::new(ip, u16::from_be_bytes(*port)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_two_hosts_can_make_and_read_their_probes() {
+        let [a, b, c] = [1, 2, 3].map(|n| OwnKey::new([n; 32]));
+        let shared = |own: &OwnKey, other: &OwnKey| own.share(other.public()).unwrap();
+        let pong = |seen: &str| Probe::Pong { number: 7, seen: seen.parse().ok() };
+        let ping = Probe::Ping { number: u64::MAX };
+        for probe in [ping, pong(""), pong("192.0.2.1:7400"), pong("[2001:db8::1]:9")] {
+            let packet = shared(&a, &b).seal(Tag(5), probe);
+            assert_eq!(parse(&packet), Some((Kind::Probe, Tag(5))));
+            assert_eq!(shared(&b, &a).open(&packet), Some(probe));
+            assert_eq!(shared(&c, &a).open(&packet), None);
+            for at in 0..packet.len() {
+                let mut changed = packet.clone();
+                changed[at] ^= 1;
+                assert_eq!(shared(&b, &a).open(&changed), None, "byte {at} was changed");
+                assert_eq!(shared(&b, &a).open(&packet[..at]), None, "only {at} bytes");
+            }
+        }
+        assert!(a.share([0; 32]).is_none(), "everybody could compute that key");
+    }
+
+    #[test]
+    fn quic_packets_have_no_header() {
+        let long = [0xc1, 0, 0, 0, 1, 8, 1, 2, 3, 4, 5, 6, 7, 8];
+        let short = [0x41, b'm', b's', b't', b'P', 1, 2, 3, 4, 5, 6, 7, 8];
+        assert_eq!((parse(&long), parse(&short), parse(&[])), (None, None, None));
+    }
+}
