@@ -1,0 +1,8 @@
+FROM python:3.11-slim
+WORKDIR /app
+COPY requirements.txt .
+RUN pip install --no-cache-dir -r requirements.txt
+COPY *.py ./
+ENV PYTHONUNBUFFERED=1
+USER nobody
+CMD ["python3", "web.py"]
