@@ -1,7 +1,7 @@
 # Everything a developer runs. Thin: what takes more than a line is in tests/cluster/*.sh.
 .DEFAULT_GOAL := help
 .PHONY: help setup build test test-engines test-upgrade chaos lint check docs parity behave export-check demo lab bench
-.PHONY: package conform sim scale fuzz clean
+.PHONY: examples package conform sim scale fuzz clean
 
 CARGO ?= cargo
 HOSTS ?=
@@ -15,6 +15,7 @@ SEED ?= 1
 TARGET ?= load
 SECONDS ?= 60
 PART ?=
+EXAMPLE ?=
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -71,6 +72,10 @@ behave: setup build ## Compare what services see and reach with Docker Compose: 
 
 export-check: build ## Export a corpus and have schemas, helm and kubectl judge it: CORPUS=folder with files.tsv
 	@tests/kubernetes/run.sh "$(CORPUS)"
+
+# MUSTER=PATH uses an existing program. RATE=N sets the shop's highest number of requests per second.
+examples: setup $(if $(MUSTER),,build) ## Run the larger examples on three Docker hosts and check their results: EXAMPLE=shop
+	@python3 -B -m tests.examples $(if $(RESULTS),--results "$(RESULTS)") $(EXAMPLE)
 
 demo: setup build ## Show muster on three Docker hosts, one of which loses its power
 	@tests/cluster/demo.sh

@@ -15,6 +15,11 @@ if has ruff "style of Python" "pipx install ruff"; then
 fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/cluster/chaos; do mypy --strict --no-error-summary "$tool"; done
+  mypy --strict --no-error-summary --package tests.examples
+  # The libraries of the examples are only installed in their images.
+  for program in compose-examples/{shop/app,shop/load,inference,training,pipeline/app}; do
+    mypy --strict --no-error-summary --ignore-missing-imports "$program"
+  done
 fi
 if has shellcheck "shell scripts" "apt-get install shellcheck"; then
   git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning

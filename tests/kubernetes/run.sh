@@ -9,7 +9,7 @@ REPOSITORY=$(realpath "$HERE/../..")
 corpus=${1:-}
 muster=${MUSTER:-$REPOSITORY/target/debug/muster}
 
-files=("$REPOSITORY"/compose-examples/*/compose.yaml "$HERE/jobs.yaml")
+files=("$REPOSITORY"/compose-examples/*/*.yaml "$HERE/jobs.yaml")
 if [[ -n $corpus ]]; then
   while IFS=$'\t' read -r repository path _; do
     files+=("$corpus/${repository/\//+}/$path")
