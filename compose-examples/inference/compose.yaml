@@ -10,7 +10,7 @@ services:
     x-ingress: {host: "model.${DOMAIN:-localhost}", tls: false}
     x-health:
       # The port is open while the model loads. Traffic waits until the model has answered once.
-      ready: {http: {path: /ready, port: 8000}, interval: 2s}
+      ready: {http: {path: /ready, port: 8000}, interval: 2s, start_period: 60s}
       live: {tcp: {port: 8000}, start_period: 60s}
     x-autoscale:
       min: 2

@@ -12,7 +12,7 @@ services:
     x-ingress: {host: "llm.${DOMAIN:-localhost}", tls: false}
     x-health:
       # Each new replica downloads the model first.
-      ready: {http: {path: /health, port: 8000}}
+      ready: {http: {path: /health, port: 8000}, start_period: 15m}
       live: {http: {path: /health, port: 8000}, start_period: 15m}
     x-autoscale:
       min: 1

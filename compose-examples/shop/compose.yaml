@@ -21,7 +21,7 @@ services:
     ports: ["8080:8080"]
     x-ingress: {host: "shop.${DOMAIN:-localhost}", tls: false}
     x-health:
-      ready: {http: {path: /ready, port: 8080}, interval: 2s}
+      ready: {http: {path: /ready, port: 8080}, interval: 2s, start_period: 60s}
     x-autoscale:
       <<: *pace
       min: 1
