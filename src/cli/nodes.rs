@@ -48,7 +48,8 @@ pub(super) async fn run(_: NodesArgs, context: &Context) -> Result<Outcome, CliE
         row
     };
     context.print_list(&nodes, |one| &one.name, &columns, row)?;
-    if nodes.iter().any(|node| node.route.as_ref().is_some_and(|route| route.via.is_some())) {
+    let is_relayed = |node: &Node| node.route.as_ref().is_some_and(|route| route.via.is_some());
+    if !context.json && nodes.iter().any(is_relayed) {
         context
             .printer
             .say("run `muster doctor --network` to see what would make all paths direct");

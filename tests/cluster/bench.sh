@@ -28,7 +28,7 @@ readonly REPLICAS=30 IMAGE=busybox:1 HOSTS=(h1 h2 h3) FIGURES_KEPT=$REPOSITORY/t
 usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory config large bombs dns
-                                overlay wan services leaving plans export images adopt moves
+                                overlay wan idle services leaving plans export images adopt moves
                                 examples web visits install deaths updates (all of these; the last takes a
                                 quarter of an hour), soak (half an hour),
                 previous (beside an earlier version)
@@ -425,9 +425,9 @@ bench_install() {
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay wan services leaving plans export images adopt moves examples web visits install deaths updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits install deaths updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|wan|services|leaving|plans|export|images|adopt|moves|examples|web|visits|install|deaths|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|install|deaths|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

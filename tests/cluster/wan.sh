@@ -2,7 +2,7 @@
 # and image transfers beside other traffic. Sourced by bench.sh; uses functions of overlay.sh.
 # shellcheck shell=bash disable=SC2154
 
-readonly IDLE_S=60
+readonly IDLE_S=60 IDLE_TURNS=4
 
 routers() { "$HERE/routers.sh" "$@"; }
 
@@ -91,12 +91,24 @@ sent_by_h1() {
   lab exec h1 awk '$1 == "eth0:" { print $10 - 14 * $11 }' /proc/net/dev
 }
 
-measure_idle() {
-  local before
-  await_path h1 h2 direct
-  before=$(sent_by_h1)
-  sleep "$IDLE_S" # The interval of the measurement.
-  figure "sent by one of three idle hosts, per second" $((($(sent_by_h1) - before) / IDLE_S)) target 2000 B
+# Hosts report changes of their load, so the quietest of some intervals is the one in which nothing changes.
+bench_idle() {
+  local n turn before rates
+  with_muster || return 0
+  for n in 3 20; do
+    lab down
+    lab up "$n"
+    form_cluster "$n" "$WORK" 2>/dev/null || fail "no cluster: $(tail -n 3 "$WORK"/h*.log)"
+    rates=()
+    for ((turn = 1; turn <= IDLE_TURNS; turn++)); do
+      before=$(sent_by_h1)
+      sleep "$IDLE_S" # The interval of the measurement.
+      rates+=($((($(sent_by_h1) - before) / IDLE_S)))
+    done
+    say "bytes per second by intervals: ${rates[*]}"
+    figure "sent per second by one of $n idle hosts" \
+      "$(printf '%s\n' "${rates[@]}" | sort -n | head -n 1)" target 2000 B
+  done
 }
 
 # Copies an image of random bytes from h1 to h3 while h1 pings. Sets RATE (kB/s) and DELAY (median, ms).
@@ -104,7 +116,8 @@ copy_image() { # NAME MEGABYTES
   local begun folder=$WORK/$1
   mkdir -p "$folder"
   printf 'FROM %s\nRUN head -c %d /dev/urandom >/data\n' "$IMAGE" $(($2 * 1000000)) >"$folder/Dockerfile"
-  lab exec h1 docker build -q --network none -t "$1" "$folder" >/dev/null
+  lab exec h1 docker build -q --network none -t "$1" "$folder" >"$folder/build.log" 2>&1 ||
+    fail "$(tail -n 5 "$folder/build.log")"
   printf 'services: { one: { image: %s, command: "true", restart: "no", deploy: %s } }\n' "$1" \
     '{ placement: { constraints: [node.hostname==h3] } }' >"$folder/compose.yaml"
   lab spawn h1 ping "$folder/ping.log" ping -c 3000 -i 0.1 "$(lab addr h3)"
@@ -123,7 +136,7 @@ measure_images() {
   lab exec outside tc qdisc add dev h3 root tbf rate 20mbit burst 64kb latency 500ms
   copy_image beside 50
   figure "an image over a line of 20 Mb/s" "$RATE" "the line (floor)" 2500 kB/s
-  figure "round trip of other traffic meanwhile" "$DELAY" "the full queue" 500 ms
+  figure "round trip of other traffic meanwhile" "$DELAY" "size of the queue" 500 ms
   lab exec outside tc qdisc del dev h3 root
   lab stop h3 agent
   MUSTER_IMAGE_RATE=1000000 start_agent h3 "$WORK/h3.log"
@@ -136,7 +149,6 @@ bench_wan() {
   overlay_tools || return 0
   with_muster || return 0
   form_behind_router
-  measure_idle
   measure_paths
   measure_pauses
   measure_images
