@@ -33,10 +33,9 @@ def test(cluster: Cluster) -> None:
 
     samples = raise_traffic(cluster)
     for column, least in {"web": 5, "workers": 2, "hosts": 3}.items():
-        first, most, last = samples[0][column], max(sample[column] for sample in samples), samples[-1][column]
-        check(
-            most >= least and last == first, f"{column}: {first:.0f} at first, {most:.0f} at most, {last:.0f} at last"
-        )
+        counts = [round(sample[column]) for sample in samples]
+        first, most, last = counts[0], max(counts), counts[-1]
+        check(most >= least and last == first, f"{column}: from {first} up to {most}, and down to {last}")
     n_failed, n_orders = (round(sum(sample[column] for sample in samples)) for column in ("failed", "orders"))
     check(n_failed == 0, f"{n_failed} requests failed")
     eventually("the queue is empty", lambda: json.loads(cluster.curl(SITE, "/sales"))["waiting"] == 0)
@@ -65,7 +64,7 @@ def set_provider(cluster: Cluster) -> None:
 
 
 def raise_traffic(cluster: Cluster) -> list[dict[str, float]]:
-    """Runs the example's load script, draws the picture, and prints a line for each rate. Returns the samples."""
+    """Runs the example's load script, draws the picture, and prints the medians of each rate. Returns the samples."""
     rates = [100, *(RATE * tenths // 10 for tenths in (3, 6, 10))]
     addresses = [cluster.address(host) for host in MUSTER_HOSTS if host != SPARE]
     options = ["--rates", ",".join(map(str, rates)), "--seconds", 20]
