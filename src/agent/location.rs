@@ -35,7 +35,7 @@ const ELSEWHERE: [IpAddr; 2] = [
 ];
 
 /// Returns the local address for connections to `there`, with the agent's port.
-pub(super) fn address_towards(listen: SocketAddr, there: IpAddr) -> Option<SocketAddr> {
+fn address_towards(listen: SocketAddr, there: IpAddr) -> Option<SocketAddr> {
     if !listen.ip().is_unspecified() {
         return Some(listen);
     }

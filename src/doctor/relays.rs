@@ -39,34 +39,29 @@ fn relayed(a: &str, b: &str, via: &str) -> String {
 fn remedy(a: &HostPaths, b: &HostPaths) -> String {
     let routers = [a, b].map(|host| Some((&host.host, host.found.as_ref()?.router.as_ref()?)));
     let routers: Vec<(&String, &RouterReport)> = routers.into_iter().flatten().collect();
-    let Some((_, first)) = routers.first() else {
+    // One open side is enough, so prefer a router that does not forward a port yet.
+    let Some((host, router)) = routers.iter().min_by_key(|(_, one)| one.mapped.is_some()) else {
         let (port_a, port_b) = (a.address.port(), b.address.port());
         return format!("allow UDP to port {port_a} on `{}` and {port_b} on `{}`", a.host, b.host);
     };
-    // One open side is enough. A router that has already been asked to forward a port is not the place to start.
-    let (host, router) =
-        routers.iter().min_by_key(|(_, one)| one.mapped.is_some()).unwrap_or(&routers[0]);
-    let cause = match routers.iter().find(|(_, one)| one.varying_ports) {
-        _ if routers.len() == 2 && routers[1].1.address == first.address => {
-            return format!(
-                "both hosts are behind the router at {}; allow UDP port {} between their local \
-                 networks",
-                first.address, first.port
-            );
-        }
-        _ if router.mapped.is_some() => {
-            return format!(
-                "the router of `{host}` forwards a port, but another router or a firewall is in \
-                 front of it; open that one too, or use IPv6"
-            );
-        }
-        Some((host, _)) => {
-            format!(
-                "; the router of `{host}` uses another port for each destination (symmetric NAT)"
-            )
-        }
-        None => String::new(),
-    };
+    if let [(_, first), (_, second)] = routers[..]
+        && first.address == second.address
+    {
+        return format!(
+            "both hosts are behind the router at {}; allow UDP port {} between their local networks",
+            first.address, first.port
+        );
+    }
+    if router.mapped.is_some() {
+        return format!(
+            "the router of `{host}` forwards a port, but another router or a firewall is in front \
+             of it; open that one too, or use IPv6"
+        );
+    }
+    let symmetric = routers.iter().find(|(_, one)| one.varying_ports);
+    let cause = symmetric.map_or_else(String::new, |(host, _)| {
+        format!("; the router of `{host}` uses another port for each destination (symmetric NAT)")
+    });
     format!(
         "forward UDP port {} on the router of `{host}` to that host, or enable UPnP, NAT-PMP or \
          PCP there{cause}",

@@ -71,17 +71,21 @@ struct Flow {
 
 /// Deletes every entry that contradicts the intent. Returns the number of deleted entries.
 pub(super) fn purge(intent: &NetworkIntent) -> Result<usize, NetworkError> {
-    let n_ipv6 = if intent.ipv6.is_empty() { 0 } else { purge_family(intent, HEADER_IPV6)? };
-    Ok(purge_family(intent, HEADER)? + n_ipv6)
+    let twins: Twins = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
+    let n_ipv6 = if twins.is_empty() { 0 } else { purge_family(intent, &twins, HEADER_IPV6)? };
+    Ok(purge_family(intent, &twins, HEADER)? + n_ipv6)
 }
 
-fn purge_family(intent: &NetworkIntent, header: [u8; 4]) -> Result<usize, NetworkError> {
-    let twins: Twins = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
+fn purge_family(
+    intent: &NetworkIntent,
+    twins: &Twins,
+    header: [u8; 4],
+) -> Result<usize, NetworkError> {
     let failed =
         |cause| NetworkError::Kernel { action: "delete stale conntrack entries".to_owned(), cause };
     let socket = Plain::new(NETLINK_NETFILTER).map_err(failed)?;
     let mut stale = Vec::new();
-    let take = |body: &[u8]| stale.extend(flow(body, &twins).filter(|flow| is_stale(intent, flow)));
+    let take = |body: &[u8]| stale.extend(flow(body, twins).filter(|flow| is_stale(intent, flow)));
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
     for flow in &stale {
         let body = [header.as_slice(), &flow.name].concat();

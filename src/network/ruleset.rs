@@ -38,7 +38,7 @@ use super::table::{Port, Ruleset, Table};
 use super::{BRIDGE_PREFIX, DEVICE, clients, refusals};
 use crate::overlay::DEVICE as TUN;
 use muster_core::logic::addresses::{resolver_address, service_range};
-use muster_core::model::{Affinity, NetworkIntent, Published};
+use muster_core::model::{NetworkIntent, Published};
 
 /// Time without packets from the agent after which its tunnels are considered down. It probes another host every half
 /// second.
@@ -94,8 +94,7 @@ pub(super) fn ruleset(intent: &NetworkIntent, tunnels: Option<u16>, bridged: Bri
     let all = ["0.0.0.0/1", "128.0.0.0/1"].map(|half| format!("{} . {half}", intent.pool));
     table.set("set sets_filled", kind, all.into_iter());
     for (address, endpoints) in &intent.services {
-        let stays = intent.by_client.contains(address);
-        let affinity = if stays { Affinity::Client } else { Affinity::None };
+        let affinity = intent.affinity(*address);
         if !endpoints.is_empty() {
             table.chain(&service_chain(*address), None, &service_rules(endpoints, affinity, here));
         }
@@ -390,7 +389,7 @@ fn port_key((address, protocol, port): &Port) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_core::model::Protocol;
+    use muster_core::model::{Affinity, Protocol};
 
     fn intent() -> NetworkIntent {
         NetworkIntent::new("10.208.0.0/12".parse().unwrap(), "10.208.0.0/20".parse().unwrap())

@@ -100,9 +100,9 @@ fn await_address(cluster: &Cluster, (from, of): (&str, &str), ip: &str) {
     });
 }
 
-/// Returns the output of `doctor` with single spaces, since its tables wrap.
-fn doctor(cluster: &Cluster, host: &str, options: &[&str]) -> String {
-    let output = cluster.muster(host, &[&["doctor"], options].concat()).stdout;
+/// Returns the output of `doctor --network` with single spaces, since its tables wrap.
+fn doctor(cluster: &Cluster, host: &str) -> String {
+    let output = cluster.muster(host, &["doctor", "--network"]).stdout;
     output.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -138,7 +138,7 @@ fn two_homes_and_a_cloud_server_stay_connected_through_every_kind_of_router() {
     assert_eq!(unwrapped.success(), "0", "the relay does not decrypt the packets");
     let shown = cluster.muster("h2", &["nodes"]);
     assert!(shown.stdout.contains("via h1") && shown.stderr.contains("doctor"), "{shown:?}");
-    let report = doctor(&cluster, "h1", &["--network"]);
+    let report = doctor(&cluster, "h1");
     for words in ["between `h2` and `h4` is relayed by `h1`", "forward UDP port 7400", "direct, "] {
         assert!(report.contains(words), "{report}");
     }
@@ -281,7 +281,7 @@ fn a_host_on_a_slow_line_gets_its_own_zone_until_a_faster_network_appears() {
     wait_for("the distant replica takes over", LATER, || {
         cluster.page("h1", 8080).is_some_and(|page| page.trim() == "h3")
     });
-    let report = doctor(&cluster, "h1", &["--network"]);
+    let report = doctor(&cluster, "h1");
     assert!(
         report.contains("round-trip time from `h3` to `h1` is") && report.contains("one zone"),
         "{report}"

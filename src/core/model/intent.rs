@@ -62,6 +62,11 @@ impl NetworkIntent {
             sites: Sites::default(),
         }
     }
+
+    /// Returns the affinity of a service address.
+    pub fn affinity(&self, service: Ipv4Addr) -> Affinity {
+        if self.by_client.contains(&service) { Affinity::Client } else { Affinity::None }
+    }
 }
 
 /// The next hop to another host.

@@ -12,7 +12,7 @@ use crate::spread::spread;
 use crate::sysctl::Bridged;
 use crate::table::{Ruleset, Table};
 use crate::{BRIDGE_PREFIX, clients, nft, senders};
-use muster_core::model::{Affinity, NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
+use muster_core::model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
 
 const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";
 /// Destinations that never leave a bridge.
@@ -95,8 +95,7 @@ fn services(table: &mut Table, intent: &NetworkIntent) {
         let Some(address) = intent.ipv6.get(service).filter(|_| !endpoints.is_empty()) else {
             continue;
         };
-        let stays = intent.by_client.contains(service);
-        let affinity = if stays { Affinity::Client } else { Affinity::None };
+        let affinity = intent.affinity(*service);
         let chain = format!("service_{}", u32::from(*service));
         let rule = format!("dnat to {}", spread(endpoints.into_iter(), affinity, "ip6"));
         table.chain(&chain, None, &[rule]);

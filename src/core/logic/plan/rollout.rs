@@ -27,7 +27,6 @@ impl<'a> Planner<'a> {
     pub(super) fn update(&mut self) {
         for (service, target) in self.targets {
             self.note_followed(service);
-            let awaited = self.updated_before(&target.deployment);
             let mine = self.of_service(service);
             let (current, old): (Vec<Assignment>, Vec<Assignment>) = mine
                 .cloned()
@@ -37,7 +36,7 @@ impl<'a> Planner<'a> {
             if old.is_empty() || is_held && self.rollouts.contains_key(*service) {
                 continue;
             }
-            if let Some(waiting) = awaited {
+            if let Some(waiting) = self.updated_before(&target.deployment) {
                 let names = old.iter().map(|old| old.replica.to_string());
                 self.waiting.extend(names.map(|name| (name, waiting.clone())));
                 continue;
