@@ -7,7 +7,7 @@ services:
       EPOCHS: ${EPOCHS:-50}
       OMP_NUM_THREADS: 1
     volumes:
-      # On a file server that all hosts mount, workers can run on all of them. With a local folder, they share its host.
+      # With a shared mount, workers can run on any host. A local folder keeps them all on one.
       - ${CHECKPOINTS:-./checkpoints}:/checkpoints
     # Starts all workers or none, and sets RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT.
     x-gang: {timeout: 10m}

@@ -1,5 +1,5 @@
-//! Fetches images from the nearest host that has them, or else from their registry. Each image is transferred once, however
-//! many replicas wait for it.
+//! Fetches images from the nearest host that has them, falling back to the registry. Each image is transferred once,
+//! however many replicas wait for it.
 
 mod admin;
 pub(super) mod cleanup;

@@ -1,5 +1,5 @@
-//! Keeps this host findable: watches its addresses, passes those of the others to the transport, and tells the core
-//! where this host is. [`advertised`] handles `--advertise`, and [`router`] asks for a port mapping.
+//! Tracks this host's addresses and reports them to the core. Passes the addresses of other hosts to the transport.
+//! [`advertised`] handles `--advertise`, and [`router`] asks for a port mapping.
 
 pub(super) mod advertised;
 mod router;
@@ -54,7 +54,7 @@ pub(super) fn default_address(listen: SocketAddr) -> Option<SocketAddr> {
     ELSEWHERE.into_iter().find_map(|there| address_towards(listen, there))
 }
 
-/// Continues with the locations in the stored records, so that paths are searched before the first connection. Returns
+/// Restores locations from the stored records, so that path discovery starts before the first connection. Returns
 /// the facts of this host with its last address and location.
 pub(super) fn recall(
     transport: &Transport,
@@ -124,7 +124,7 @@ struct Locator<E> {
     told: (SocketAddr, Location),
     /// What the transport knows.
     contacts: Option<BTreeMap<HostId, Contact>>,
-    /// Since when each live host has been unreachable.
+    /// When each live host became unreachable.
     silent_since: BTreeMap<HostId, Instant>,
 }
 
@@ -202,7 +202,7 @@ impl<E: Engine> Locator<E> {
             if let Some(local) = local {
                 known.local = local.into_iter().map(|ip| (ip, listen.port()).into()).collect();
             }
-            // A lost address is not that of a router.
+            // Do not mistake a former local address for a router's.
             let lost: BTreeSet<&SocketAddr> = before.local.difference(&known.local).collect();
             // The last addresses remain the best guess while no member responds.
             let seen = if seen.is_empty() { &before.seen } else { &seen };

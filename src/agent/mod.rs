@@ -17,10 +17,9 @@
 //!   restores the cluster.
 //! - Data: [`volumes`] moves volumes between hosts, [`volume_backups`] backs them up and restores them.
 //! - Web addresses: [`ingress`] serves them, [`certificates`] obtains their certificates.
-//! - Other hosts: [`location`] keeps this one findable;
-//!   [`rpc`] defines requests, [`ask`] sends them, [`inbox`] and [`answers`] handle them; [`peers`],
-//!   [`paths`] and [`question`] test the network; [`streams`] merges logs and events, [`stats`] resource usage;
-//!   [`consoles`] connects terminals.
+//! - Other hosts: [`location`] announces this host's addresses; [`rpc`] defines requests, [`ask`] sends them, [`inbox`]
+//!   and [`answers`] handle them; [`peers`], [`paths`] and [`question`] test the network; [`streams`] merges logs and
+//!   events, [`stats`] resource usage; [`consoles`] connects terminals.
 //! - Autoscaling: [`scaling`] measures and [`numbers`] fetches metrics for rules, [`provider`] runs the program that
 //!   adds hosts.
 //! - Care: [`alerts`] tells people about problems and [`log_sinks`] forwards logs; they share [`destinations`],

@@ -33,8 +33,8 @@ pub(super) struct DoctorArgs {
     /// Test the connections between all hosts instead of this machine
     ///
     /// Each live host sends some packets to every other one, in the same way as its containers, and
-    /// tests its DNS resolver. The table shows whether each path is direct or relayed, round trips (shortest, average, longest), loss and
-    /// the largest packet. This takes some seconds.
+    /// tests its DNS resolver. The table shows whether each path is direct or relayed, round trips
+    /// (shortest, average, longest), loss and the largest packet. This takes some seconds.
     #[arg(long)]
     network: bool,
     /// Raise kernel limits that are nearly exhausted and enable forwarding, on all hosts

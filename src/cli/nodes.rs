@@ -10,7 +10,8 @@ use crate::model::Availability;
 
 /// List the hosts of the cluster
 ///
-/// PATH says whether packets from this host go directly or via another one. Columns that do not fit the terminal are left out; `--json` has all.
+/// PATH shows whether the connection from this host is direct or relayed. Columns that do not fit
+/// the terminal are left out; `--json` has all.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodesArgs {}
 

@@ -49,7 +49,7 @@ const TCP: u8 = 6;
 const UDP: u8 = 17;
 const SCTP: u8 = 132;
 
-/// The IPv4 address for each IPv6 address of a container or service.
+/// Maps the IPv6 addresses of containers and services to their IPv4 addresses.
 type Twins = BTreeMap<Ipv6Addr, Ipv4Addr>;
 
 /// An entry of the conntrack table.
@@ -195,8 +195,7 @@ fn tuple(bytes: &[u8], twins: &Twins) -> Option<Tuple> {
     })
 }
 
-/// Parses an address. One for IPv6 becomes its IPv4 counterpart, so that the same checks apply; outside the cluster, that
-/// is 0.0.0.0.
+/// Parses an address. IPv6 addresses are mapped to IPv4 so that the same checks apply; external ones map to 0.0.0.0.
 fn address(bytes: &[u8], twins: &Twins) -> Option<Ipv4Addr> {
     let Ok(ipv6) = <[u8; 16]>::try_from(bytes).map(Ipv6Addr::from) else {
         return <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from);

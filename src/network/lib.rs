@@ -6,10 +6,10 @@
 //! the address of clients outside the cluster. [`forward`] handles firewalls that drop forwarded packets. [`device`],
 //! [`routes`] and [`sysctl`] set up the kernel. [`published`] reserves published ports, and [`listeners`] finds out
 //! which program uses one (both use [`sockets`]). [`ipv6`] sets up IPv6 for containers, and [`relay`] handles the other
-//! IPv6 connections. [`conntrack`] deletes entries for
-//! removed endpoints, and [`refusals`] lets clients retry another endpoint. [`counters`] counts connections.
-//! [`mod@probe`] tests whether packets reach another host. [`netlink`] and [`program`] are the interfaces to the
-//! kernel. [`local`] reads this host's addresses, and [`port_mapping`] talks to its router.
+//! IPv6 connections. [`conntrack`] deletes entries for removed endpoints, and [`refusals`] lets clients retry another
+//! endpoint. [`counters`] counts connections. [`mod@probe`] tests whether packets reach another host. [`netlink`] and
+//! [`program`] are the interfaces to the kernel. [`local`] reads this host's addresses, and [`port_mapping`] talks to
+//! its router.
 //!
 //! Except for [`relay`], everything keeps working while the agent is stopped: rules and routes stay, so a restart does
 //! not interrupt connections. Only [`remove_all`] deletes them.
@@ -65,7 +65,7 @@ const BRIDGE_PREFIX: &str = "mst";
 /// Returns true for the name of a device for containers or virtual machines.
 fn is_internal(device: &str) -> bool {
     let prefixes = [BRIDGE_PREFIX, "muster", "docker", "virbr", "veth"];
-    // Docker appends the id of the network, unlike the bridges of administrators, such as `br-lan`.
+    // Docker's bridge names end in the network id; hand-made ones such as `br-lan` do not.
     let is_id = |id: &str| id.len() == 12 && id.chars().all(|c| c.is_ascii_hexdigit());
     prefixes.iter().any(|prefix| device.starts_with(prefix))
         || device.strip_prefix("br-").is_some_and(is_id)

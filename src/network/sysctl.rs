@@ -23,8 +23,8 @@ pub(super) fn forwarding() -> Result<(), NetworkError> {
     set("net.ipv4.ip_forward", ON)
 }
 
-/// Enables IPv6 forwarding. With it, the kernel would ignore router advertisements on `devices`, and this host would lose
-/// its default route.
+/// Enables IPv6 forwarding. Also keeps `devices` accepting router advertisements; otherwise this host would lose its
+/// default route.
 pub(super) fn ipv6_forwarding<'d>(
     devices: impl Iterator<Item = &'d str>,
 ) -> Result<(), NetworkError> {

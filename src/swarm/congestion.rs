@@ -1,6 +1,6 @@
 //! Congestion control for the connections between agents, which carry images and volumes.
 //!
-//! CUBIC alone fills the queue of a slow line, so all other traffic waits behind a transfer. This controller also
+//! CUBIC alone fills the queue of a slow link, so all other traffic waits behind a transfer. This controller also
 //! shrinks the window when the round trip grows, like LEDBAT (RFC 6817). Transfers then use the capacity that other
 //! traffic leaves.
 

@@ -18,7 +18,7 @@ const SEARCH: Duration = Duration::from_millis(250);
 const SWEEP: Duration = Duration::from_secs(1);
 /// Loss is reported for the current period and the one before.
 const LOSS_PERIOD: Duration = Duration::from_secs(60);
-/// Bytes by which an IPv6 header is longer than an IPv4 header.
+/// Extra size of an IPv6 header over IPv4, in bytes.
 const IPV6_OVERHEAD: u16 = 20;
 
 impl Transport {

@@ -23,8 +23,8 @@ use muster_core::model::HostId;
 pub(super) const IDLE: Duration = Duration::from_secs(10);
 /// Interval of keep-alive packets. Two may be lost before [`IDLE`] expires.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
-/// The same two for connections to an alias. [`crate::paths`] notices a silent peer for less traffic, and keeps the
-/// mappings of routers alive.
+/// Idle timeout and keep-alive interval for aliases. Both are long, because [`crate::paths`] already detects dead peers
+/// and keeps NAT mappings alive.
 const IDLE_ALIAS: Duration = Duration::from_secs(120);
 const KEEP_ALIVE_ALIAS: Duration = Duration::from_secs(50);
 /// Maximum number of streams per direction type that a peer may have open.

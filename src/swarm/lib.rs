@@ -8,7 +8,7 @@
 //! 3. [`store`]: state that survives a restart. [`state_key`] finds the key for its [`encryption`]. [`audit`]: who
 //!    changed what on this host.
 //! 4. [`tls`]: authentication and authorization. [`endpoint`]: QUIC limits, with [`congestion`] control. [`paths`]:
-//!    the way to each member, through routers and relays. [`dial`] connects on them.
+//!    NAT traversal and relays. [`dial`]: opens connections over those paths.
 //! 5. [`transport`]: messages, requests and streams to a host by id. [`peer`] dials, [`connection`] reads; [`incoming`]
 //!    is passed to the agent, and [`codes`] are the reasons for closing.
 //! 6. [`mod@join`]: both sides of joining, for hosts and operators.

@@ -1,7 +1,7 @@
-//! Finds a working path to each member: directly, through routers that translate addresses, or through another member.
+//! Finds a working path to each member: directly, through NAT, or through another member.
 //!
 //! This layer sits between QUIC and the UDP socket. QUIC knows a member by an alias address that never changes, so
-//! connections survive when the path does. Direct packets are sent unchanged. Relayed ones get a short header and stay
+//! connections survive path changes. Direct packets are sent unchanged. Relayed ones get a short header and stay
 //! encrypted for their recipient. Operators, joining hosts and members without a key bypass this layer.
 //!
 //! Reading order: [`wire`] has the packet formats. [`peer`] chooses the path to one member and [`table`] holds all

@@ -12,7 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// Unused time that a transfer may make up for. Timers fire late, which would otherwise lower the rate.
 const BURST: Duration = Duration::from_millis(20);
-/// Maximum number of bytes per write, so that a slow line sees no bursts.
+/// Maximum number of bytes per write, to avoid bursts on slow links.
 const WRITE_MAX: usize = 16 * 1024;
 
 /// A limit in bytes per second, or none. Clones share it.
@@ -29,7 +29,7 @@ impl RateLimit {
         Limited { stream, limit: self.clone(), pause: None }
     }
 
-    /// Accounts for transferred bytes. Returns the pause that has to follow.
+    /// Accounts for transferred bytes. Returns how long to wait before the next transfer.
     fn take(&self, bytes: usize) -> Option<Pin<Box<Sleep>>> {
         let (rate, next) = self.0.as_ref()?;
         let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! The addresses and DNS names of `--advertise`: checks them, and resolves the names again and again.
+//! The addresses and DNS names of `--advertise`: validates them, and re-resolves the names periodically.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const ADVERTISED_MAX: usize = 8;
 /// Maximum number of addresses that are used per name.
 const RESOLVED_MAX: usize = 4;
 
-/// What a user has given with `--advertise`.
+/// The validated `--advertise` values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::agent) struct Advertised {
     /// The current address of the first entry.

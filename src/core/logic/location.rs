@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::model::{HostId, NEARBY};
 
-/// Maximum number of announced addresses of a router. One that uses another port for each destination has many, and
-/// none of them is of use to a third host.
+/// Maximum number of announced addresses of a router. A symmetric NAT has one per destination, and other hosts cannot
+/// use them.
 const OUTSIDE_MAX: usize = 2;
 /// Maximum number of announced addresses of the host's own devices.
 const LOCAL_MAX: usize = 12;
@@ -21,7 +21,7 @@ pub struct Addresses {
     pub advertised: Vec<SocketAddr>,
     /// The addresses of its devices, with the agent's port.
     pub local: BTreeSet<SocketAddr>,
-    /// The one of them that the default route uses.
+    /// The local address of the default route.
     pub default: Option<SocketAddr>,
     /// Its addresses as other members have last seen them.
     pub seen: BTreeSet<SocketAddr>,
@@ -36,8 +36,8 @@ impl Addresses {
         self.seen.iter().copied().filter(move |seen| !is_local(seen) && !seen.ip().is_loopback())
     }
 
-    /// Returns true if the router uses another port for each destination (symmetric NAT). It takes two members outside
-    /// to notice that.
+    /// Returns true if the router uses another port for each destination (symmetric NAT). Detection needs two members
+    /// outside the NAT.
     pub fn has_varying_ports(&self) -> bool {
         let outside = || self.outside().filter(|at| Some(at.port()) != self.mapped);
         outside().any(|a| outside().any(|b| a.ip() == b.ip() && a.port() != b.port()))
@@ -91,8 +91,8 @@ fn is_public(ip: IpAddr) -> bool {
     }
 }
 
-/// Returns the [anchor](crate::model::Location::anchor) of `me`, given the round-trip times to the other members as far
-/// as they are known. The `current` one is kept while it is unmeasured or only a little too far away.
+/// Returns the [anchor](crate::model::Location::anchor) of `me`, given the known round-trip times to the other members.
+/// The `current` one is kept while it is unmeasured or only a little too far away.
 pub fn anchor(
     me: &HostId,
     current: Option<&HostId>,

@@ -34,8 +34,8 @@ pub(super) fn zones<'a>(
     zones
 }
 
-/// Returns the endpoints in this host's zone. Returns all of them if the zone has none, or if all its hosts with one are
-/// under high load while a host elsewhere is not.
+/// Returns the endpoints in this host's zone. Returns all of them if the zone has none, or if all their hosts are
+/// overloaded and a host elsewhere is not.
 pub(super) fn prefer_nearby<T>(
     view: &ClusterView<'_>,
     mut endpoints: Vec<T>,

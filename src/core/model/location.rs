@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::HostId;
 
-/// Hosts with a shorter round trip between them are in the same zone, unless labels say otherwise.
+/// Round-trip time below which two hosts share a zone, unless labels override it.
 pub const NEARBY: Duration = Duration::from_millis(10);
 /// The host label that sets its zone.
 pub const ZONE_LABEL: &str = "zone";
@@ -44,7 +44,7 @@ pub struct Contact {
     /// All addresses at which it may be reachable: advertised ones, those of its router, and its own.
     #[serde(default)]
     pub addresses: Vec<SocketAddr>,
-    /// Advertised DNS names, each with a port. They lead to the host when all known addresses are outdated.
+    /// Advertised DNS names, each with a port. Used to find the host when all known addresses are outdated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
 }

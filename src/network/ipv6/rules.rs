@@ -30,7 +30,7 @@ pub(crate) fn ruleset(intent: &NetworkIntent, bridged: Bridged) -> Ruleset {
     table.finish()
 }
 
-/// Returns the IPv6 addresses that belong to some IPv4 addresses.
+/// Maps IPv4 addresses to IPv6, skipping those that have none.
 fn ipv6<'a>(
     intent: &'a NetworkIntent,
     addresses: impl IntoIterator<Item = &'a Ipv4Addr>,

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ipnet::Ipv4Net;
 
-/// Maximum number of tracked connections; the least recently used are dropped first. Each takes about 60 bytes.
+/// Capacity of the connection table (LRU eviction). An entry takes about 60 bytes.
 const FLOWS_MAX: usize = 128 * 1024;
 /// Number of source ports to try if the original one is in use.
 const PORTS_TRIED: u32 = 16;

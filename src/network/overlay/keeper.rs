@@ -164,7 +164,7 @@ impl Keeper {
             && let Ok(agent) = self.transport.local_address()
             && let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
         {
-            // The next one follows in a moment.
+            // Ignore errors: the next tick sends another one.
             let _ = socket.send_to(&[], (Ipv4Addr::LOCALHOST, agent.port()));
         }
     }

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use muster_core::model::NEARBY;
 
-/// Interval between pings of a working path. It keeps the mappings of routers alive, which last at least 30 s.
+/// Ping interval on a working path. Keeps NAT mappings alive; they can expire after 30 s.
 const HEARTBEAT: Duration = Duration::from_secs(20);
-/// Interval between pings that get no response.
+/// Retry interval for unanswered pings.
 const RETRY: Duration = Duration::from_millis(200);
-/// Time, plus two round trips, for which packets may get no response. The path is then pinged, and given up after twice
-/// this time.
+/// Response timeout, on top of two round trips. When it expires, the path is pinged; after twice as long, it is marked
+/// down.
 const PATIENCE: Duration = Duration::from_millis(300);
 /// Number of packets without a response that count as silence. Each of the two connections may end an exchange with an
 /// acknowledgement, which is never answered.
@@ -27,20 +27,20 @@ const SEARCH_DIRECT: Duration = Duration::from_secs(120);
 /// Number of searches in quick succession after a change, even if a direct path is found. One lost packet must not hide
 /// a faster path.
 const SEARCHES_MIN: u32 = 3;
-/// Time after which a path that is not in use no longer belongs to the member.
+/// How long an unused path stays associated with the member.
 const EXPIRY: Duration = Duration::from_secs(90);
-/// Minimum age of the last response for another check that the member asks for. Two hosts that use different paths
-/// would otherwise keep asking each other.
+/// Rate limit for checks that the member's pings trigger. Without it, two hosts on different paths would ping each
+/// other in a loop.
 const RECHECK: Duration = Duration::from_secs(1);
-/// Number of round trips from which the shortest is taken. Queues and busy processors only add time.
+/// Number of round-trip samples kept. The minimum is used, because queueing and CPU load only add delay.
 const SAMPLES_MAX: usize = 16;
 /// Number of round trips before a member counts as distant.
 const SAMPLES_MIN: usize = 8;
-/// Maximum number of pings per path that wait for a response.
+/// Maximum number of outstanding pings per path.
 const PENDING_MAX: usize = 16;
 /// Maximum number of paths besides the addresses that the member announces.
 const LEARNED_MAX: usize = 8;
-/// Number of searches after which such a path is forgotten. Its address may belong to somebody else by now.
+/// Number of failed searches before a learned path is dropped. Its address may have been reassigned.
 const MISSED_MAX: u32 = 8;
 
 /// One way to reach a member.
@@ -89,7 +89,7 @@ pub(super) struct Peer {
     is_up: bool,
     /// Number of packets sent since the last one arrived, and the time at which there were [`UNANSWERED_MIN`].
     unanswered: (u32, Instant),
-    /// Since when the active path is being pinged.
+    /// When the current check of the active path started.
     checking: Option<Instant>,
     next_ping: Instant,
     next_search: Instant,
@@ -181,7 +181,7 @@ impl Peer {
         (self.next_search, self.n_searches) = (now, 0);
     }
 
-    /// Sends packets to `address` until a path is found.
+    /// Uses `address` as the active path while no path works.
     pub(super) fn fall_back(&mut self, address: SocketAddr) {
         if !self.is_up {
             self.entry(Way::Direct(address));
@@ -189,7 +189,7 @@ impl Peer {
         }
     }
 
-    /// Gives up the active path.
+    /// Marks the active path as down.
     pub(super) fn fail(&mut self, now: Instant) {
         (self.is_up, self.checking) = (false, None);
         // This host may have lost the address.
@@ -197,13 +197,13 @@ impl Peer {
         self.search_again(now);
     }
 
-    /// Notes that a packet was sent to the member.
+    /// Records a packet sent to the member.
     pub(super) fn sent(&mut self, now: Instant) {
         let (n, since) = self.unanswered;
         self.unanswered = (n.saturating_add(1), if n < UNANSWERED_MIN { now } else { since });
     }
 
-    /// Notes that a packet of the member arrived.
+    /// Records a packet received from the member.
     pub(super) fn heard(&mut self) {
         self.unanswered.0 = 0;
     }
@@ -214,7 +214,7 @@ impl Peer {
         if n_unanswered >= UNANSWERED_MIN { now - since } else { Duration::ZERO }
     }
 
-    /// Notes that a ping is sent.
+    /// Records an outgoing ping.
     pub(super) fn pinged(&mut self, now: Instant, way: Way, number: u64) {
         let pending = &mut self.entry(way).pending;
         pending.truncate(PENDING_MAX - 1);
@@ -226,7 +226,7 @@ impl Peer {
     pub(super) fn handle_ping(&mut self, now: Instant, way: Way) -> bool {
         let is_recent = self.active.and_then(|active| self.find(active));
         let is_recent = is_recent.is_some_and(|active| active.has_answered(now, RECHECK));
-        // The member tries another path. Perhaps our packets no longer arrive.
+        // The member is probing another path, so our packets may not be arriving.
         if self.is_up && self.active != Some(way) && !is_recent {
             self.check(now);
         }
@@ -299,7 +299,7 @@ impl Peer {
         self.checking.is_some() || self.n_searches <= SEARCHES_MIN
     }
 
-    /// Returns the active path if it has to be pinged, and gives it up if it does not respond.
+    /// Returns the active path if a ping is due. Marks it down if the check has timed out.
     fn watch(&mut self, now: Instant) -> Option<Way> {
         let active = self.find(self.working()?)?;
         let patience = PATIENCE + active.round_trip().unwrap_or_default() * 2;
@@ -338,7 +338,8 @@ impl Peer {
         self.candidates.iter().find(|one| one.way == way)
     }
 
-    /// Returns a candidate, which is added if necessary. It then replaces the one that has been silent the longest.
+    /// Returns the candidate for `way`, inserting it if missing. At [`LEARNED_MAX`], evicts the learned path with the
+    /// oldest response.
     fn entry(&mut self, way: Way) -> &mut Candidate {
         if let Some(at) = self.candidates.iter().position(|one| one.way == way) {
             return &mut self.candidates[at];

@@ -20,7 +20,7 @@ use super::wire::{self, HEADER, Kind, OwnKey};
 use crate::random::random_bytes;
 use muster_core::model::{Contact, HostId};
 
-/// Interval of the timer: while a path is being checked or searched, and otherwise.
+/// Tick intervals: short during path checks and searches, long when idle.
 const TICK_BUSY: Duration = Duration::from_millis(50);
 const TICK_IDLE: Duration = Duration::from_millis(250);
 
@@ -78,13 +78,13 @@ impl Paths {
         self.with(|table| table.public_key())
     }
 
-    /// Sets the members to which paths are kept.
+    /// Sets the members to maintain paths to.
     pub fn set_contacts(&self, contacts: &BTreeMap<HostId, Contact>) {
         self.with(|table| table.set_contacts(Instant::now(), contacts));
         self.wake.notify_one();
     }
 
-    /// Adds an address at which a member may be.
+    /// Adds a candidate address for a member.
     pub fn learn(&self, host: &HostId, address: SocketAddr) {
         self.with(|table| table.learn(Instant::now(), host, canonical(address)));
     }
@@ -152,7 +152,7 @@ impl Paths {
     pub(crate) async fn run(self: Arc<Self>) {
         let mut poller = Arc::clone(&self.socket).create_io_poller();
         loop {
-            // An error would also stop QUIC, which reports it.
+            // Ignore errors: QUIC uses the same socket and reports them.
             let _ = std::future::poll_fn(|cx| poller.as_mut().poll_writable(cx)).await;
             let mut out = Outbox::new();
             let is_busy = self.with(|table| table.tick(Instant::now(), &mut out));
@@ -190,7 +190,7 @@ impl Paths {
         }
     }
 
-    /// Sends one packet, or several of `size` bytes each.
+    /// Sends `packets` as one datagram, or as segments of `size` bytes (GSO).
     fn send(&self, hop: Hop, packets: &[u8], size: Option<usize>) -> io::Result<()> {
         if hop.to.is_ipv6() && !self.is_ipv6 {
             return Ok(());
@@ -276,7 +276,7 @@ impl Paths {
         kept.len += more.len;
     }
 
-    /// Relays packets of `stride` bytes each. Like a router, drops what the socket has no room for.
+    /// Relays packets of `stride` bytes each. Drops them if the send buffer is full.
     fn relay(&self, packets: &mut [u8], stride: usize, from: SocketAddr, target: wire::Tag) {
         let found = self.with(|table| table.forward(Instant::now(), from, target));
         let Some((hop, sender)) = found else { return };

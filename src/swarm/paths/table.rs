@@ -85,7 +85,8 @@ pub(super) fn index_of(address: SocketAddr) -> Option<usize> {
 }
 
 impl Table {
-    /// Creates an empty table. Pings are numbered from `number`, which must be random so that old pongs are worthless.
+    /// Creates an empty table. Pings are numbered from `number`, which must be random so that old pongs cannot be
+    /// replayed.
     pub(super) fn new(me: &HostId, key: OwnKey, number: u64) -> Self {
         let (members, by_tag, owners) = Default::default();
         Self { me: Tag::of(me), key, members, by_tag, owners, number, changes: 0 }
@@ -99,7 +100,7 @@ impl Table {
         HEXLOWER.encode(&self.key.public())
     }
 
-    /// Sets the members to which paths are kept.
+    /// Sets the members to maintain paths to.
     pub(super) fn set_contacts(&mut self, now: Instant, contacts: &BTreeMap<HostId, Contact>) {
         for member in self.members.iter_mut().filter(|one| !contacts.contains_key(&one.host)) {
             member.keys = None;
@@ -123,7 +124,7 @@ impl Table {
         }
     }
 
-    /// Adds an address at which a member may be.
+    /// Adds a candidate address for a member.
     pub(super) fn learn(&mut self, now: Instant, host: &HostId, address: SocketAddr) {
         if let Some(index) = self.index(host) {
             self.members[index].peer.learn(now, address);
@@ -259,7 +260,7 @@ impl Table {
         let direct = if let Way::Direct(address) = way { Some(address) } else { None };
         match keys.as_ref()?.1.open(packet)? {
             Probe::Ping { number } => {
-                // Our ping goes first. So we know the path before the member starts to use it.
+                // Send our ping first, so that we know the path before the member uses it.
                 if peer.handle_ping(now, way) {
                     self.ping(now, index, (way, local), out);
                 }

@@ -119,7 +119,7 @@ impl SharedKey {
     pub(super) fn open(&self, packet: &[u8]) -> Option<Probe> {
         let (signed, mac) = packet.split_last_chunk::<MAC>()?;
         let expected = hmac::sign(&self.0, signed);
-        // One comparison of whole numbers does not reveal where they differ.
+        // A single integer comparison does not leak which byte differs.
         if u128::from_ne_bytes(*mac) != u128::from_ne_bytes(*expected.as_ref().first_chunk()?) {
             return None;
         }

@@ -20,7 +20,7 @@ pub struct Order {
     pub name: String,
     /// The volumes, by Docker name.
     pub volumes: BTreeSet<String>,
-    /// Images of the services that use them, as far as a live host has these.
+    /// Images of the services that use these volumes. Only includes images available on a live host.
     pub images: BTreeSet<String>,
     /// The host that has them.
     pub from: HostId,
