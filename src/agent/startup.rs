@@ -34,8 +34,8 @@ use super::standby::pauses::Pauses;
 use super::volume_backups::together::Together;
 use super::volumes::Mover;
 use super::{
-    alerts, authority, certificates, location, log_sinks, observer, paths, provider, removal,
-    renewal, renumber, resolver, scaling, standby, volume_backups,
+    alerts, authority, certificates, dashboard, git_deploys, location, log_sinks, observer, paths,
+    provider, removal, renewal, renumber, resolver, scaling, standby, volume_backups,
 };
 use crate::api::ApiError;
 use crate::docker::Engine;
@@ -236,6 +236,8 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_until_stop("alerts", alerts::rounds::run(agent.clone(), Arc::clone(&cluster)));
     let forwarding = log_sinks::forward::run(Arc::clone(&cluster), agent.config.data_dir.clone());
     supervisor.spawn_until_stop("log sinks", forwarding);
+    git_deploys::start(agent, &cluster);
+    dashboard::start(agent, &cluster);
     if cluster.identity.is_restored() {
         supervisor.spawn_until_stop("removals", removal::tell_removed(Arc::clone(&cluster)));
     }

@@ -228,7 +228,10 @@ fn is_managed(kind: StoredKind) -> bool {
         | StoredKind::Certificate
         | StoredKind::Channel
         | StoredKind::Alert
-        | StoredKind::Sink => true,
+        | StoredKind::Sink
+        | StoredKind::Project
+        | StoredKind::Git
+        | StoredKind::Dashboard => true,
     }
 }
 

@@ -22,14 +22,18 @@ pub mod wire;
 mod alerts;
 mod checks;
 mod copies;
+mod dashboard;
 mod follow;
+mod git_deploys;
 mod log_sinks;
 mod networks;
 mod operate;
 mod paths;
+mod projects;
 mod secrets;
 mod shared;
 mod stats;
+mod trends;
 mod types;
 mod unknown;
 
@@ -38,12 +42,16 @@ pub use alerts::*;
 pub use checks::*;
 pub use console::{AttachRequest, ExecRequest, Frame, Frames};
 pub use copies::*;
+pub use dashboard::*;
 pub use follow::*;
+pub use git_deploys::*;
 pub use log_sinks::*;
 pub use networks::*;
 pub use operate::*;
 pub use paths::*;
+pub use projects::*;
 pub use stats::*;
+pub use trends::*;
 pub use tunnel::ForwardRequest;
 pub use types::*;
 pub use unknown::*;
@@ -272,6 +280,10 @@ pub trait Backend:
     + Alerts
     + LogSinks
     + Checks
+    + Dashboard
+    + Trends
+    + GitDeploys
+    + Projects
 {
     /// Returns the agent's identity, and its cluster if it belongs to one.
     async fn status(&self) -> Result<Status, ApiError>;

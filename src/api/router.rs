@@ -5,8 +5,12 @@ mod builds;
 mod care;
 mod compose;
 mod consoles;
+mod dashboard;
+mod git_deploys;
 mod images;
+mod projects;
 mod stored;
+mod trends;
 mod volume_backups;
 mod volumes;
 mod web_addresses;
@@ -64,7 +68,7 @@ pub(super) fn routes() -> Vec<Route> {
     let route = |access, path, handler| Route { path, access, handler };
     let look = |path, handler| route(Access::Look, path, handler);
     let change = |path, handler| route(Access::Change, path, handler);
-    vec![
+    let mut routes = vec![
         look("/v1/status", get(async |State(s): Shared_| json(s.backend.status().await))),
         route(Access::Here, "/v1/init", post(init)),
         route(Access::Here, "/v1/join", post(join)),
@@ -161,7 +165,13 @@ pub(super) fn routes() -> Vec<Route> {
         route(Access::Here, "/v1/compose/clean", post(compose::clean)),
         route(Access::Here, "/v1/compose/{app}", get(compose::stage)),
         look(METRICS, get(async |State(s): Shared_| metrics(&*s.backend).await)),
-    ]
+    ];
+    routes.extend(
+        [projects::routes(), git_deploys::routes(), trends::routes(), dashboard::routes()]
+            .into_iter()
+            .flatten(),
+    );
+    routes
 }
 
 async fn init(State(shared): Shared_, body: Body) -> Response {

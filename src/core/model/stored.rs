@@ -42,6 +42,12 @@ pub enum StoredKind {
     Alert,
     /// A [`LogSink`](super::LogSink). Only agents can read it.
     Sink,
+    /// The members and limits of a project, named after its app. Only agents can read it.
+    Project,
+    /// The Git branch that an app follows, named after the app. Only agents can read it.
+    Git,
+    /// Settings of the dashboard. Only agents can read them.
+    Dashboard,
 }
 
 impl StoredKind {
@@ -58,6 +64,9 @@ impl StoredKind {
             Self::Channel => "channel",
             Self::Alert => "alert",
             Self::Sink => "sink",
+            Self::Project => "project",
+            Self::Git => "git",
+            Self::Dashboard => "dashboard",
         }
     }
 
@@ -72,6 +81,9 @@ impl StoredKind {
             Self::Ingress | Self::Certificate => "muster ingress",
             Self::Channel | Self::Alert => "muster notify",
             Self::Sink => "muster log-sink",
+            Self::Project => "muster project",
+            Self::Git => "muster deploy",
+            Self::Dashboard => "muster dashboard",
         }
     }
 
@@ -87,7 +99,10 @@ impl StoredKind {
             | Self::Certificate
             | Self::Channel
             | Self::Alert
-            | Self::Sink => 64,
+            | Self::Sink
+            | Self::Project
+            | Self::Git
+            | Self::Dashboard => 64,
         }
     }
 }
@@ -124,7 +139,10 @@ impl StoredName {
             | StoredKind::Ingress
             | StoredKind::Channel
             | StoredKind::Alert
-            | StoredKind::Sink => (&b"-_."[..], NAME_MAX),
+            | StoredKind::Sink
+            | StoredKind::Project
+            | StoredKind::Git
+            | StoredKind::Dashboard => (&b"-_."[..], NAME_MAX),
             StoredKind::Login => (&b"-_.:"[..], REGISTRY_MAX),
             StoredKind::Certificate => {
                 bytes = bytes.strip_prefix(b"*.").unwrap_or(bytes);
@@ -142,10 +160,16 @@ impl StoredName {
 impl fmt::Display for StoredName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            StoredKind::Config | StoredKind::Secret | StoredKind::Channel | StoredKind::Alert => {
+            StoredKind::Config
+            | StoredKind::Secret
+            | StoredKind::Channel
+            | StoredKind::Alert
+            | StoredKind::Project => {
                 write!(f, "{} `{}`", self.kind, self.name)
             }
             StoredKind::Sink => write!(f, "log sink `{}`", self.name),
+            StoredKind::Git => write!(f, "Git source of `{}`", self.name),
+            StoredKind::Dashboard => f.write_str("settings of the dashboard"),
             StoredKind::Login => write!(f, "login for `{}`", self.name),
             StoredKind::Image => write!(f, "image `{}`", self.name),
             StoredKind::Backup => f.write_str("settings of backups"),
@@ -195,6 +219,9 @@ impl TryFrom<String> for PieceKey {
             Some("channel") => StoredKind::Channel,
             Some("alert") => StoredKind::Alert,
             Some("sink") => StoredKind::Sink,
+            Some("project") => StoredKind::Project,
+            Some("git") => StoredKind::Git,
+            Some("dashboard") => StoredKind::Dashboard,
             Some(_) | None => return Err(NoPieceKey),
         };
         let name = StoredName { kind, name: name.unwrap_or_default().to_owned() };

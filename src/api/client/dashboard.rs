@@ -1,0 +1,1 @@
+//! Settings and sessions of the dashboard.

@@ -1,0 +1,6 @@
+//! Members and limits of projects.
+
+use super::FakeBackend;
+use crate::api::Projects;
+
+impl Projects for FakeBackend {}

@@ -1,0 +1,4 @@
+//! Members and limits of projects.
+
+/// Members and limits of projects.
+pub trait Projects: Send + Sync + 'static {}

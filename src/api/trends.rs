@@ -1,0 +1,4 @@
+//! Resource usage over the last day.
+
+/// Resource usage over the last day.
+pub trait Trends: Send + Sync + 'static {}
