@@ -72,6 +72,9 @@ impl<E: Engine> Agent<E> {
             Request::Stats(app) => {
                 Answer::Stats(Box::new(self.stats_here(cluster, Some(&app)).await))
             }
+            Request::Trends { app, window } => {
+                Answer::Trends(cluster.trends.read(app.as_ref(), window, &cluster.settings.name))
+            }
             Request::Paths => match self.look_at_paths(cluster).await {
                 Ok(found) => Answer::Paths(Box::new(found)),
                 Err(error) => Answer::Refused(error),
@@ -153,6 +156,7 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::CheckImage(_)
         | Request::Authority(_)
         | Request::Stats(_)
+        | Request::Trends { .. }
         | Request::Paths
         | Request::FindData(_)
         | Request::Images

@@ -27,6 +27,7 @@ use super::observer::ObserverHandle;
 use super::renewal::Keys;
 use super::resolver::Resolver;
 use super::standby::pauses::Pauses;
+use super::trends::shared::SharedTrends;
 use super::volume_backups::together::Together;
 use super::volumes::Mover;
 use crate::api::ApiError;
@@ -119,6 +120,8 @@ pub(super) struct Cluster<E> {
     pub(super) failures: Failures,
     /// Resource usage of containers.
     pub(super) measures: Measures,
+    /// Resource usage over the last day.
+    pub(super) trends: SharedTrends,
     /// Statistics of the agent.
     pub(super) counts: Arc<Counts>,
     /// The store on disk.

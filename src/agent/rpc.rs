@@ -9,10 +9,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use super::trends::history::Window;
 use crate::api::{
     ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, Found, HostBackedUp,
     HostStats, ImageView, LogsQuery, RemoveImages, RemoveVolumes, RemovedImage, RemovedVolume,
-    SubmitRequest, Submitted, VolumeCopied, VolumeView,
+    Series, SubmitRequest, Submitted, VolumeCopied, VolumeView,
 };
 use crate::docker::BuildImage;
 use crate::logic::Delta;
@@ -45,6 +46,13 @@ pub(super) enum Request {
     Authority(Box<Succession>),
     /// Returns the resource usage of an app on the host.
     Stats(AppName),
+    /// Returns the history of the host's resource usage.
+    Trends {
+        /// The app whose services to return; `None` for the host as a whole.
+        app: Option<AppName>,
+        /// The period.
+        window: Window,
+    },
     /// Tests the host's network paths to the others.
     Paths,
     /// Returns which of these volumes and paths the host has.
@@ -137,6 +145,7 @@ impl Request {
             Self::Clock => "clock",
             Self::Authority(_) => "authority",
             Self::Stats(_) => "stats",
+            Self::Trends { .. } => "trends",
             Self::Paths => "paths",
             Self::FindData(_) => "find data",
             Self::Images => "images",
@@ -177,6 +186,8 @@ pub(super) enum Answer {
     Clock(u64),
     /// To [`Request::Stats`].
     Stats(Box<HostStats>),
+    /// To [`Request::Trends`].
+    Trends(Vec<Series>),
     /// To [`Request::Paths`].
     Paths(Box<Found>),
     /// To [`Request::FindData`].

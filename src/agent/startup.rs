@@ -31,6 +31,8 @@ use super::observer::Eyes;
 use super::probes::Prober;
 use super::renewal::Keys;
 use super::standby::pauses::Pauses;
+use super::trends::sampler;
+use super::trends::shared::SharedTrends;
 use super::volume_backups::together::Together;
 use super::volumes::Mover;
 use super::{
@@ -185,6 +187,7 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_until_stop("ingress problems", reporting);
     supervisor.spawn_until_stop("in place", tell_applied(applied, ingress.clone(), core.clone()));
     let resolver = resolver::start(settings.pool, settings.subnet, tables, supervisor);
+    let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
         host: identity.host().clone(),
         identity,
@@ -204,6 +207,7 @@ pub(super) fn start<E: Engine>(
         archive,
         failures: Failures::default(),
         measures,
+        trends,
         counts,
         store,
         resolver,
@@ -236,6 +240,7 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_until_stop("alerts", alerts::rounds::run(agent.clone(), Arc::clone(&cluster)));
     let forwarding = log_sinks::forward::run(Arc::clone(&cluster), agent.config.data_dir.clone());
     supervisor.spawn_until_stop("log sinks", forwarding);
+    supervisor.spawn("trends", sampler::run(Arc::clone(&cluster), agent.config.data_dir.clone()));
     git_deploys::start(agent, &cluster);
     dashboard::start(agent, &cluster);
     if cluster.identity.is_restored() {

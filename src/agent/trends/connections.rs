@@ -1,0 +1,98 @@
+//! Counts the open TCP connections of containers. The kernel keeps that number for each network namespace, so neither
+//! the engine nor a list of sockets is needed.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// A container's id and the time of its last start.
+pub(super) type Started = (String, i64);
+
+/// Remembers a process of each container.
+#[derive(Debug, Default)]
+pub(super) struct Connections {
+    /// Its folder in `/proc`, or `None` if the container has no visible process.
+    processes: BTreeMap<Started, Option<PathBuf>>,
+}
+
+impl Connections {
+    /// Returns the established connections by container id. Leaves out containers in the network of the host, and those
+    /// whose processes are not in `proc`. Blocks.
+    pub(super) fn count(&mut self, proc: &Path, running: &[Started]) -> BTreeMap<String, u64> {
+        // Process ids are reused.
+        self.processes.retain(|container, process| {
+            running.contains(container)
+                && process.as_ref().is_none_or(|process| groups(process).contains(&container.0))
+        });
+        self.find(proc, running);
+        let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
+        let of_host = network(&proc.join("self"));
+        let counts = self.processes.iter().filter_map(|((id, _), process)| {
+            let process = process.as_ref()?;
+            network(process).filter(|network| Some(network) != of_host.as_ref())?;
+            Some((id.clone(), established(&fs::read_to_string(process.join("net/snmp")).ok()?)?))
+        });
+        counts.collect()
+    }
+
+    /// Scans the processes of the host if a container is new.
+    fn find(&mut self, proc: &Path, running: &[Started]) {
+        let mut new: Vec<&Started> =
+            running.iter().filter(|one| !self.processes.contains_key(*one)).collect();
+        let mut entries = fs::read_dir(proc).into_iter().flatten().flatten();
+        while !new.is_empty()
+            && let Some(entry) = entries.next()
+        {
+            let groups = groups(&entry.path());
+            if let Some(n) = new.iter().position(|(id, _)| groups.contains(id)) {
+                self.processes.insert(new.swap_remove(n).clone(), Some(entry.path()));
+            }
+        }
+        self.processes.extend(new.into_iter().map(|container| (container.clone(), None)));
+    }
+}
+
+/// Returns the control groups of a process, whose names contain the id of its container.
+fn groups(process: &Path) -> String {
+    fs::read_to_string(process.join("cgroup")).unwrap_or_default()
+}
+
+/// Reads `CurrEstab` from `/proc/PID/net/snmp`, which has a line of names and a line of values for each protocol.
+fn established(snmp: &str) -> Option<u64> {
+    let mut lines = snmp.lines().filter(|line| line.starts_with("Tcp:")).map(str::split_whitespace);
+    let (names, values) = (lines.next()?, lines.next()?);
+    names.zip(values).find(|(name, _)| *name == "CurrEstab")?.1.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn process(proc: &Path, pid: &str, container: &str, network: &str, n_open: u64) {
+        let folder = proc.join(pid);
+        // It exists if the process id is reused.
+        let _ = fs::remove_dir_all(&folder);
+        fs::create_dir_all(folder.join("ns")).unwrap();
+        fs::create_dir_all(folder.join("net")).unwrap();
+        fs::write(folder.join("cgroup"), format!("0::/docker/{container}\n")).unwrap();
+        std::os::unix::fs::symlink(network, folder.join("ns/net")).unwrap();
+        let snmp = format!("Ip: A\nIp: 1\nTcp: MaxConn CurrEstab InSegs\nTcp: -1 {n_open} 99\n");
+        fs::write(folder.join("net/snmp"), snmp).unwrap();
+    }
+
+    #[test]
+    fn only_containers_with_a_network_of_their_own_are_counted() {
+        let folder = tempfile::tempdir().unwrap();
+        let proc = folder.path();
+        process(proc, "self", "", "net:[1]", 50);
+        process(proc, "10", "web", "net:[2]", 7);
+        process(proc, "11", "on-host", "net:[1]", 50);
+        let running = ["web", "on-host", "hidden"].map(|id| (id.to_owned(), 1));
+        let mut connections = Connections::default();
+        assert_eq!(connections.count(proc, &running), [("web".to_owned(), 7)].into());
+        // Another container now has the process id.
+        process(proc, "10", "other", "net:[3]", 1);
+        process(proc, "12", "web", "net:[2]", 8);
+        assert_eq!(connections.count(proc, &running), [("web".to_owned(), 8)].into());
+    }
+}

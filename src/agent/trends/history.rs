@@ -1,0 +1,185 @@
+//! The resource usage of one host and its services over the last day, in bounded memory. Has no clock or files.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::ring::{Ring, rounded};
+use crate::api::{Series, TREND_SECONDS_MAX};
+use crate::model::{AppName, ServiceName, WallSeconds};
+
+/// Time between two samples in seconds. Slot `n` starts `n` such steps after 1970, so all hosts use the same slots.
+pub(super) const STEP: u32 = 15;
+/// Number of samples that are kept: one hour.
+const N_SAMPLES: usize = 240;
+/// Number of samples in an average: five minutes.
+const SAMPLES_PER_AVERAGE: u64 = 20;
+/// Number of averages that are kept: one day.
+const N_AVERAGES: usize = (TREND_SECONDS_MAX / STEP) as usize / SAMPLES_PER_AVERAGE as usize;
+/// Seconds that hosts get to take their sample after a slot has ended, including the difference between their clocks.
+const GRACE: u64 = 3;
+/// Maximum number of services with a history on one host. Each takes up to 4.3 kB.
+pub(super) const SERVICES_MAX: usize = 400;
+
+/// CPU, memory, requests and connections in the order of [`Series::lists`]. `None` was not measured.
+pub(super) type Values = [Option<f64>; 4];
+
+/// Adds each value to its sum. A sum stays unknown until a value is known.
+pub(super) fn add_up(sums: &mut [Option<f64>], values: &[Option<f64>]) {
+    for (sum, value) in sums.iter_mut().zip(values) {
+        *sum = value.map(|value| value + sum.unwrap_or(0.0)).or(*sum);
+    }
+}
+
+/// The usage during one slot.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    /// Of all replicas on this host, and its ingress.
+    pub(super) host: Values,
+    /// The share of each service.
+    pub(super) services: BTreeMap<(AppName, ServiceName), Values>,
+}
+
+/// The last hour or day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::agent) struct Window {
+    /// The last slot that it includes.
+    pub(super) slot: u64,
+    /// Whether it has the averages of a day instead of the samples of an hour.
+    is_day: bool,
+}
+
+impl Window {
+    /// Returns the shortest window that covers the last `seconds` for which all hosts have taken their samples.
+    pub(super) fn covering(seconds: u32, now: WallSeconds) -> Self {
+        let slot = last_slot(WallSeconds(now.0.saturating_sub(GRACE)));
+        Self { slot, is_day: seconds > STEP * N_SAMPLES as u32 }
+    }
+
+    /// Returns the number of its steps.
+    pub(super) fn n_steps(self) -> usize {
+        if self.is_day { N_AVERAGES } else { N_SAMPLES }
+    }
+
+    /// Returns the length of a step.
+    pub(super) fn step_seconds(self) -> u32 {
+        if self.is_day { STEP * SAMPLES_PER_AVERAGE as u32 } else { STEP }
+    }
+
+    /// Returns the start of the first step in seconds since 1970.
+    pub(super) fn start(self) -> u64 {
+        self.steps().start.saturating_mul(self.step_seconds().into())
+    }
+
+    fn steps(self) -> Range<u64> {
+        let last = if self.is_day { self.slot / SAMPLES_PER_AVERAGE } else { self.slot };
+        let first = last.saturating_sub(self.n_steps() as u64 - 1);
+        first..first.saturating_add(self.n_steps() as u64)
+    }
+}
+
+/// Returns the last slot that has ended.
+pub(super) fn last_slot(now: WallSeconds) -> u64 {
+    (now.0 / u64::from(STEP)).saturating_sub(1)
+}
+
+/// The history of a host.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct History {
+    host: Metrics,
+    services: BTreeMap<AppName, BTreeMap<ServiceName, Metrics>>,
+}
+
+/// A metric takes memory once it is measured. On most hosts, a service has only requests, or nothing.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Metrics([Option<Box<Metric>>; 4]);
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Metric {
+    samples: Ring<N_SAMPLES>,
+    averages: Ring<N_AVERAGES>,
+}
+
+impl History {
+    /// Adds the sample of a slot, and forgets services that were last seen a day ago.
+    pub(super) fn add(&mut self, slot: u64, sample: &Sample) {
+        let n_samples = self.host.add(slot, sample.host, [0; 4]);
+        for (app, service) in sample.services.keys() {
+            self.services.entry(app.clone()).or_default().entry(service.clone()).or_default();
+        }
+        let mut seen = Vec::new();
+        for (app, services) in &mut self.services {
+            for (service, metrics) in services {
+                let place = (app.clone(), service.clone());
+                let values = sample.services.get(&place).copied().unwrap_or_default();
+                metrics.add(slot, values, n_samples);
+                seen.push((metrics.last_seen(), place));
+            }
+        }
+        seen.sort();
+        let n_surplus = seen.len().saturating_sub(SERVICES_MAX);
+        let oldest = slot.saturating_sub(u64::from(TREND_SECONDS_MAX / STEP));
+        for (n, (last_seen, (app, service))) in seen.into_iter().enumerate() {
+            if n < n_surplus || last_seen <= oldest {
+                self.services.entry(app).or_default().remove(&service);
+            }
+        }
+        self.services.retain(|_, services| !services.is_empty());
+    }
+
+    /// Returns the usage of the whole host.
+    pub(super) fn of_host(&self, name: &str, window: Window) -> Series {
+        self.host.read(name, window)
+    }
+
+    /// Returns the services of an app that were measured during the window.
+    pub(super) fn of_app(&self, app: &AppName, window: Window) -> Vec<Series> {
+        let services = self.services.get(app).into_iter().flatten();
+        let first = window.start() / u64::from(STEP);
+        let seen = services.filter(|(_, metrics)| metrics.last_seen() >= first);
+        seen.map(|(service, metrics)| metrics.read(service.as_str(), window)).collect()
+    }
+}
+
+impl Metrics {
+    /// Stores the values and updates the current averages. Returns the number of samples in each.
+    ///
+    /// An average is taken over at least `n_least` samples, those of the host. Otherwise, a replica that moves would
+    /// count fully on both hosts.
+    fn add(&mut self, slot: u64, values: Values, n_least: [u32; 4]) -> [u32; 4] {
+        std::array::from_fn(|n| {
+            if let Some(value) = values[n] {
+                self.0[n].get_or_insert_default().samples.set(slot, value);
+            }
+            let Some(metric) = &mut self.0[n] else { return 0 };
+            let average = slot / SAMPLES_PER_AVERAGE;
+            let slots = average * SAMPLES_PER_AVERAGE..=slot;
+            let samples = slots.filter_map(|slot| metric.samples.get(slot));
+            let (sum, n_samples) = samples.fold((0.0, 0_u32), |(sum, n), one| (sum + one, n + 1));
+            if n_samples > 0 {
+                metric.averages.set(average, sum / f64::from(n_samples.max(n_least[n])));
+            }
+            n_samples
+        })
+    }
+
+    fn last_seen(&self) -> u64 {
+        self.0.iter().flatten().map(|metric| metric.samples.newest()).max().unwrap_or(0)
+    }
+
+    fn read(&self, name: &str, window: Window) -> Series {
+        let mut series = Series::unknown(name.to_owned(), window.n_steps());
+        for (list, metric) in series.lists().into_iter().zip(&self.0) {
+            let Some(metric) = metric else { continue };
+            for (value, step) in list.iter_mut().zip(window.steps()) {
+                let stored = match window.is_day {
+                    true => metric.averages.get(step),
+                    false => metric.samples.get(step),
+                };
+                *value = stored.map(rounded);
+            }
+        }
+        series
+    }
+}

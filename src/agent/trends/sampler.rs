@@ -1,0 +1,141 @@
+//! Takes a sample at the end of every slot. Uses the measurements that the agent takes anyway, and never asks the engine.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use super::connections::{Connections, Started};
+use super::history::{STEP, Sample, add_up, last_slot};
+use crate::agent::clock::wall_millis;
+use crate::agent::cluster::Cluster;
+use crate::agent::measures::Taken;
+use crate::docker::Engine;
+use crate::ingress::report::Report;
+use crate::logic::core::Core;
+use crate::model::{AppName, Container, ContainerState, Moment, ServiceName};
+
+/// Maximum age of a container's measurement in milliseconds. An older one means that the engine does not respond.
+const AGE_MAX_MS: u64 = 30_000;
+/// Delay after the end of a slot in milliseconds, so that a timer that fires early does not skip it.
+const DELAY_MS: u64 = 100;
+/// Time between two writes to disk, and so the history that a crash can lose.
+const SAVE: Duration = Duration::from_secs(30 * 60);
+
+type Place = (AppName, ServiceName);
+
+/// Samples until the agent stops, and then saves the history in `folder`.
+pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, folder: PathBuf) {
+    let stop = cluster.supervisor.stop_token();
+    let mut sampler = Sampler::default();
+    let (mut saved, mut has_samples) = (Instant::now(), false);
+    while let Some(Some((slot, sample))) = stop.run_until_cancelled(sampler.next(&cluster)).await {
+        cluster.trends.add(slot, &sample);
+        has_samples = true;
+        if saved.elapsed() >= SAVE {
+            save(&cluster, &folder).await;
+            saved = Instant::now();
+        }
+    }
+    if has_samples {
+        save(&cluster, &folder).await;
+    }
+}
+
+async fn save<E: Engine>(cluster: &Arc<Cluster<E>>, folder: &Path) {
+    let (cluster, folder) = (Arc::clone(cluster), folder.to_owned());
+    let write = move || cluster.trends.save(&folder, &cluster.host);
+    if let Ok(Err(error)) = spawn_blocking(write).await {
+        tracing::warn!(%error, "cannot store the history of resource usage");
+    }
+}
+
+#[derive(Debug, Default)]
+struct Sampler {
+    connections: Connections,
+    requests: Requests,
+}
+
+impl Sampler {
+    /// Waits for the end of the current slot and returns it with its sample, or `None` if the agent is stopping.
+    async fn next<E: Engine>(&mut self, cluster: &Cluster<E>) -> Option<(u64, Sample)> {
+        let step_ms = u64::from(STEP) * 1000;
+        sleep(Duration::from_millis(step_ms - wall_millis() % step_ms + DELAY_MS)).await;
+        let now = cluster.core.now();
+        let running = cluster.core.look(running).await.ok()?;
+        let report = cluster.ingress.report().await;
+        let requests = self.requests.rates(cluster.core.now().moment, report);
+        let open = self.count_connections(&running).await;
+        let since = Moment(now.moment.0.saturating_sub(AGE_MAX_MS));
+        let replicas = running.into_iter().map(|Container { id, replica, .. }| {
+            let taken = cluster.measures.taken(&id, Duration::from_secs(STEP.into()), since);
+            ((replica.app, replica.service), taken, open.get(&id).copied())
+        });
+        Some((last_slot(now.wall), sample(replicas.collect(), requests)))
+    }
+
+    async fn count_connections(&mut self, running: &[Container]) -> BTreeMap<String, u64> {
+        // The connections of a pod count for the replica that owns its network.
+        let owners = running.iter().filter(|container| container.joins.is_none());
+        let owners: Vec<Started> = owners.map(|one| (one.id.clone(), one.started)).collect();
+        let mut connections = std::mem::take(&mut self.connections);
+        let count = move || (connections.count(Path::new("/proc"), &owners), connections);
+        let (open, connections) = spawn_blocking(count).await.unwrap_or_default();
+        self.connections = connections;
+        open
+    }
+}
+
+fn running(core: &Core) -> Vec<Container> {
+    let containers = core.machine().seen().containers.iter();
+    containers.filter(|container| container.state == ContainerState::Running).cloned().collect()
+}
+
+/// Adds up the usage and open connections of replicas, and the request rates of services.
+pub(super) fn sample(
+    replicas: Vec<(Place, Taken, Option<u64>)>,
+    requests: BTreeMap<Place, f64>,
+) -> Sample {
+    let mut sample = Sample::default();
+    if replicas.is_empty() {
+        // This is no gap: the host is known to run nothing.
+        sample.host = [Some(0.0), Some(0.0), None, Some(0.0)];
+    }
+    let replicas = replicas.into_iter().map(|(place, Taken { cpus, memory }, open)| {
+        (place, [cpus, memory, None, open.map(|open| open as f64)])
+    });
+    let requests =
+        requests.into_iter().map(|(place, rate)| (place, [None, None, Some(rate), None]));
+    for (place, values) in replicas.chain(requests) {
+        add_up(&mut sample.host, &values);
+        add_up(sample.services.entry(place).or_default(), &values);
+    }
+    sample
+}
+
+/// The counters of the ingress at the last sample.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    before: Option<(Moment, BTreeMap<Place, u64>)>,
+}
+
+impl Requests {
+    /// Returns the requests per second since the last call. Leaves out services whose counter is new or was reset.
+    pub(super) fn rates(&mut self, now: Moment, report: Option<Report>) -> BTreeMap<Place, f64> {
+        let sites = report.iter().flat_map(|report| &report.sites);
+        let totals: BTreeMap<Place, u64> =
+            sites.map(|site| ((site.app.clone(), site.service.clone()), site.requests())).collect();
+        let Some((then, before)) = self.before.replace((now, totals.clone())) else {
+            return BTreeMap::new();
+        };
+        let seconds = now.since(then).as_secs_f64().max(1.0);
+        let rates = totals.into_iter().filter_map(|(place, total)| {
+            let new = total.checked_sub(*before.get(&place)?)?;
+            Some((place, new as f64 / seconds))
+        });
+        rates.collect()
+    }
+}

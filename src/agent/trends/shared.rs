@@ -1,0 +1,85 @@
+//! What the sampler and requests share: the history of this host, its file, and the merged answers of all hosts.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::OnceCell;
+
+use super::history::{History, Sample, Window};
+use crate::api::{Series, TrendsView};
+use crate::model::{AppName, HostId};
+use crate::swarm::write_private;
+
+const FILE: &str = "trends.json";
+/// Maximum number of cached answers: enough for ten pages that each show an app and the hosts.
+const CACHED_MAX: usize = 16;
+
+/// The merged answer of all hosts. Requests that arrive together wait for the same one.
+type Cached = Arc<OnceCell<TrendsView>>;
+
+/// The trends of this host.
+#[derive(Debug, Default)]
+pub(in crate::agent) struct SharedTrends {
+    history: Mutex<History>,
+    /// By app, or `None` for the hosts.
+    cache: Mutex<BTreeMap<(Option<AppName>, Window), Cached>>,
+}
+
+impl SharedTrends {
+    /// Reads the history from the agent's folder. It starts empty if the file is damaged, or from the time when this
+    /// machine was another host.
+    pub(in crate::agent) fn load(folder: &Path, host: &HostId) -> Self {
+        let Ok(text) = std::fs::read(folder.join(FILE)) else { return Self::default() };
+        match serde_json::from_slice::<(HostId, History)>(&text) {
+            Ok((owner, history)) if owner == *host => {
+                Self { history: Mutex::new(history), ..Self::default() }
+            }
+            Ok(_) => Self::default(),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read `{FILE}`; graphs of this host start empty");
+                Self::default()
+            }
+        }
+    }
+
+    /// Writes the history to the agent's folder. Blocks.
+    pub(super) fn save(&self, folder: &Path, host: &HostId) -> io::Result<()> {
+        let text = serde_json::to_vec(&(host, &*locked(&self.history)))?;
+        let file = folder.join(FILE);
+        write_private(&file.with_extension("new"), &file, &text)
+    }
+
+    /// Adds a sample, and frees answers that no request will use again.
+    pub(super) fn add(&self, slot: u64, sample: &Sample) {
+        locked(&self.history).add(slot, sample);
+        locked(&self.cache).retain(|(_, window), _| window.slot + 1 == slot);
+    }
+
+    /// Returns this host's share of an app's services, or the usage of the whole host under the name `host`.
+    pub(in crate::agent) fn read(
+        &self,
+        app: Option<&AppName>,
+        window: Window,
+        host: &str,
+    ) -> Vec<Series> {
+        let history = locked(&self.history);
+        app.map_or_else(|| vec![history.of_host(host, window)], |app| history.of_app(app, window))
+    }
+
+    /// Returns the place for the merged answer. It is valid until the window moves on.
+    pub(super) fn cached(&self, app: Option<&AppName>, window: Window) -> Cached {
+        let (mut cache, key) = (locked(&self.cache), (app.cloned(), window));
+        cache.retain(|(_, other), _| other.slot == window.slot);
+        if cache.len() >= CACHED_MAX && !cache.contains_key(&key) {
+            return Cached::default();
+        }
+        Arc::clone(cache.entry(key).or_default())
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // A panic can only leave a partial sample.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
