@@ -1,0 +1,161 @@
+// Decides how hosts, apps and replicas are doing, and what needs attention. Pure.
+//
+// A state is `{tone, label}` and a problem is `{tone, title, text, link}`. The tones are `bad`, `warn`, `busy`, `good`
+// and `idle`.
+
+import { count, relative, replicaName, shortCommit } from "./format.js";
+import { href } from "./route.js";
+
+const TONES = ["bad", "warn", "busy", "good", "idle"];
+/** Certificates are renewed long before this, so one that expires sooner needs a person. */
+const EXPIRY_SECONDS = 7 * 86400;
+
+const state = (tone, label) => ({ tone, label });
+
+/** Returns the items with the worst tone first. */
+export function worstFirst(items, toneOf) {
+  const ranked = items.map((item) => [TONES.indexOf(toneOf(item)), item]);
+  return ranked.sort((a, b) => a[0] - b[0]).map(([, item]) => item);
+}
+
+export function hostState(host) {
+  if (host.liveness === "dead") return state("bad", "unreachable");
+  if (host.liveness === "suspect") return state("warn", "not answering");
+  if (hostProblems(host).length) return state("warn", "degraded");
+  if (host.availability === "drain") return host.replicas ? state("busy", "draining") : state("idle", "drained");
+  return state("good", "active");
+}
+
+export function hostProblems(host) {
+  const problem = (tone, title, text) => ({ tone, title, text, link: href("hosts", host.name) });
+  const name = `Host \`${host.name}\``;
+  if (host.liveness !== "alive") {
+    const tone = host.liveness === "dead" ? "bad" : "warn";
+    return [problem(tone, `${name} does not answer`, "it is down, or the network to it is broken")];
+  }
+  return [
+    host.disk_full && problem("bad", `${name} has a full disk`, "Docker has no space for another image"),
+    host.state_disk_failing && problem("bad", `${name} cannot save the cluster's state`, "check its disk"),
+    ...(host.state_problems ?? []).map((text) => problem("warn", `${name} has a problem`, `the agent ${text}`)),
+    ...(host.ingress_problems ?? []).map((text) => problem("warn", `${name} does not serve all sites`, text)),
+  ].filter(Boolean);
+}
+
+const isFailing = (replica) =>
+  !replica.held && (replica.stuck || replica.health === "unhealthy" || ["failed", "backoff"].includes(replica.phase));
+
+export function replicaState(replica) {
+  if (replica.held) return state("idle", replica.held);
+  if (replica.phase === "completed") return state("idle", "completed");
+  let label = replica.phase ?? "waiting";
+  if (replica.phase === "backoff") label = "restarting";
+  if (replica.phase === "running" && !replica.ready) label = "not ready";
+  if (replica.phase === "running" && replica.ready && replica.health === "healthy") label = "healthy";
+  if (replica.health === "unhealthy") label = "unhealthy";
+  if (isFailing(replica)) return state("bad", label);
+  return state(replica.ready ? "good" : "busy", label);
+}
+
+/** Returns `{tone, label, text}` for the update of a service, or null if there is none. */
+export function rolloutState({ service, rollout }) {
+  if (!rollout) return null;
+  const { stage, from, updated, total, reason } = rollout;
+  const progress = `${updated} of ${count(total, "replica")} updated`;
+  const back = `${from ? ` to revision ${from}` : ""}${reason ? `: ${reason}` : ""}`;
+  const decide = `continue with \`muster rollout promote ${service}\`, or go back with \`muster rollout abort ${service}\``;
+  const [tone, label, text] = {
+    rolling: ["busy", "updating", progress],
+    canary: ["warn", "canary waiting", `${progress}; ${decide}`],
+    paused: ["bad", "update paused", `${progress}${reason ? `: ${reason}` : ""}; ${decide}`],
+    rolling_back: ["warn", "rolling back", `the update failed and is being rolled back${back}`],
+    rollback_paused: ["bad", "rollback failed", `the update failed, and so did the rollback${back}`],
+    rolled_back: ["warn", "rolled back", `the update was rolled back${back}`],
+  }[stage] ?? ["warn", stage, progress];
+  return { tone, label, text };
+}
+
+export function serviceState(service, replicas) {
+  if (service.held) return state("idle", service.held);
+  if (service.rollout) return rolloutState(service);
+  if (replicas.some(isFailing)) return state("bad", service.ready ? "degraded" : "failing");
+  if (!service.wanted) return state("idle", "stopped");
+  if (service.completed === service.wanted) return state("idle", "completed");
+  return service.ready < service.wanted ? state("busy", "starting") : state("good", "running");
+}
+
+/** `detail` is undefined until it has been loaded. */
+export function appState(app, detail) {
+  if (app.intent !== "run") return state("busy", "removing");
+  const rollouts = (detail?.services ?? []).map(rolloutState).filter(Boolean);
+  if (rollouts.length) return worstFirst(rollouts, (one) => one.tone)[0];
+  if (detail?.failed || detail?.replicas.some(isFailing)) return state("bad", app.ready ? "degraded" : "failing");
+  if (!app.wanted) return state("idle", "stopped");
+  if (app.ready < app.wanted) return state("warn", "not ready");
+  return detail && !detail.settled ? state("busy", "settling") : state("good", "running");
+}
+
+export function appProblems(app, detail) {
+  const problem = (tone, title, text) => ({ tone, title, text, link: href("apps", app.app) });
+  const name = `\`${app.app}\``;
+  const problems = [];
+  for (const service of detail?.services ?? []) {
+    const rollout = rolloutState(service);
+    if (rollout) problems.push(problem(rollout.tone, `\`${app.app}/${service.service}\`: ${rollout.label}`, rollout.text));
+  }
+  const why = (replica) => `\`${replicaName(replica.replica)}\`: ${replica.reason ?? replicaState(replica).label}`;
+  const failing = detail?.replicas.filter(isFailing) ?? [];
+  if (failing.length) {
+    problems.push(problem("bad", `${name} has ${count(failing.length, "failing replica")}`, why(failing[0])));
+  } else if (!problems.length && app.intent === "run" && (app.ready < app.wanted || detail?.failed)) {
+    const waiting = detail?.replicas.find((replica) => !replica.ready && !replica.held);
+    const title = `${name} has ${app.ready} of ${count(app.wanted, "replica")} ready`;
+    problems.push(problem(detail?.failed ? "bad" : "warn", title, waiting && why(waiting)));
+  }
+  if (app.conflicts.length) {
+    const text = `revision ${app.sequence} won; deploy again to confirm which one should run`;
+    problems.push(problem("warn", `${name} was changed in two places at once`, text));
+  }
+  return [...problems, ...(detail?.warnings ?? []).map((text) => problem("warn", `${name} has a network problem`, text))];
+}
+
+export function siteState(site, now) {
+  if (site.expires && site.expires < now) return state("bad", "expired");
+  if (site.problem) return state("bad", "failing");
+  if (site.expires && site.expires < now + EXPIRY_SECONDS) return state("warn", "expires soon");
+  if (site.certificate === "none") return state("idle", "HTTP only");
+  return state("good", "HTTPS");
+}
+
+export function siteProblems(ingress, now) {
+  return ingress.sites.flatMap((site) => {
+    const { tone } = siteState(site, now);
+    if (tone !== "bad" && tone !== "warn") return [];
+    const text = site.problem ?? `it ${site.expires < now ? "expired" : "expires"} ${relative(site.expires, now)}`;
+    return [{ tone, title: `The certificate of \`${site.host}\` needs attention`, text, link: href("sites") }];
+  });
+}
+
+export function backupProblems(backups) {
+  const problem = (tone, title, text) => ({ tone, title, text, link: href("storage") });
+  return backups.hosts.flatMap(({ host, problem: text, volumes }) => [
+    ...(text ? [problem("warn", `Host \`${host}\` cannot remove old backups`, text)] : []),
+    ...volumes.filter((one) => one.failure).map((one) => problem("bad", `The backup of \`${one.volume}\` failed`, one.failure)),
+  ]);
+}
+
+export function gitProblems({ app, error, pending_commit: pending, drift }) {
+  const problem = (tone, title, text) => ({ tone, title, text, link: href("apps", app, "project") });
+  return [
+    error && problem("bad", `\`${app}\` cannot be deployed from Git`, error),
+    pending && problem("warn", `\`${app}\` is waiting for approval`, `commit \`${shortCommit(pending)}\` is not deployed yet`),
+    drift?.length && problem("warn", `\`${app}\` differs from Git`, drift[0]),
+  ].filter(Boolean);
+}
+
+/** Returns the open alerts that no other check covers. */
+export function alertProblems(alerts) {
+  const failed = alerts.open.filter((alert) => alert.kind === "job_failed");
+  return failed.map(({ subject, message }) => (
+    { tone: "bad", title: `Job \`${subject}\` failed`, text: message, link: href("apps", subject.split("/")[0]) }
+  ));
+}

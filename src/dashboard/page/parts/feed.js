@@ -1,0 +1,74 @@
+// A live list of log lines or events. It follows the end until the person pauses it or scrolls up.
+
+import { clock, count } from "../lib/format.js";
+import { ROWS_MAX } from "../lib/lines.js";
+import { follow } from "../lib/stream.js";
+import { html, useEffect, useLayoutEffect, useRef, useShared, useState, visible } from "../lib/ui.js";
+import { Card, Empty, ErrorNotice, MissingHosts } from "./basics.js";
+
+const FLUSH_MS = 250;
+/** Distance from the end, in pixels, that counts as having scrolled up. */
+const SLACK = 40;
+
+const STATES = {
+  connecting: { tone: "idle", label: "connecting" },
+  live: { tone: "good", label: "live" },
+  ended: { tone: "idle", label: "no running source" },
+  retrying: { tone: "warn", label: "reconnecting" },
+  failed: { tone: "bad", label: "stopped" },
+  paused: { tone: "idle", label: "paused" },
+};
+
+/** Renders a row once, since rows never change. */
+function rendered(row, renderRow) {
+  row.node ??= row.skipped
+    ? html`<div key=${row.key} class="skipped">${count(row.skipped, "line")} skipped</div>`
+    : html`<div key=${row.key}><time title=${new Date(row.at * 1000).toLocaleDateString()}>${clock(row.at)}</time>${renderRow(row)}</div>`;
+  return row.node;
+}
+
+/** `reader` is from lib/lines.js. `what` names the rows in messages. */
+export function Feed({ title, what, path, reader, renderRow, controls }) {
+  const box = useRef();
+  const [rows, setRows] = useState([]);
+  const [status, setStatus] = useState({ state: "connecting" });
+  const [paused, setPaused] = useState(false);
+  const isVisible = useShared(visible);
+
+  useEffect(() => {
+    setRows([]);
+    setPaused(false);
+  }, [reader]);
+  useEffect(() => {
+    if (!isVisible) return undefined;
+    setStatus({ state: "connecting" });
+    const stop = follow(path, reader, setStatus);
+    return () => {
+      stop();
+      reader.suspend();
+    };
+  }, [reader, isVisible]);
+  useEffect(() => {
+    if (paused || !isVisible) return undefined;
+    const timer = setInterval(() => reader.rows.flush(FLUSH_MS / 1000) && setRows(reader.rows.shown), FLUSH_MS);
+    return () => clearInterval(timer);
+  }, [reader, paused, isVisible]);
+  useLayoutEffect(() => {
+    if (!paused) box.current.scrollTop = box.current.scrollHeight;
+  }, [rows, paused]);
+
+  const onScroll = ({ currentTarget: list }) => {
+    if (list.scrollHeight - list.scrollTop - list.clientHeight > SLACK) setPaused(true);
+  };
+  const state = STATES[paused && status.state === "live" ? "paused" : status.state];
+  const actions = html`${controls}<button onClick=${() => setPaused(!paused)}>${paused ? "Resume" : "Pause"}</button>`;
+  return html`<${Card} title=${title} state=${state} actions=${actions}>
+    ${status.state === "failed" && html`<${ErrorNotice} error=${status.error} />`}
+    <${MissingHosts} hosts=${status.missing?.map((one) => one.host)} what=${what} />
+    <div class="feed" ref=${box} role="log" aria-live="off" aria-label=${title} tabindex="0" onScroll=${onScroll}>
+      ${rows.map((row) => rendered(row, renderRow))}
+    </div>
+    ${!rows.length && html`<${Empty}>No ${what} yet<//>`}
+    ${rows.length >= ROWS_MAX && html`<p class="more">Only the last ${count(ROWS_MAX, "line")} are kept here.</p>`}
+  <//>`;
+}

@@ -1,0 +1,23 @@
+// All views except the overview. They are loaded after the first view is on the screen.
+
+import { App } from "./app.js";
+import { Apps } from "./apps.js";
+import { Editor } from "./editor.js";
+import { Events } from "./events.js";
+import { Host } from "./host.js";
+import { Hosts } from "./hosts.js";
+import { Sites } from "./sites.js";
+import { Storage } from "./storage.js";
+
+/** For each section its list, and the view of one item. */
+const VIEWS = new Map([
+  ["apps", [Apps, App]],
+  ["hosts", [Hosts, Host]],
+  ["deploy", [Editor, Editor]],
+  ["sites", [Sites]],
+  ["storage", [Storage]],
+  ["events", [Events]],
+]);
+
+/** Returns the view of a route, if there is one. */
+export const choose = ({ section, name }) => VIEWS.get(section)?.[name ? 1 : 0];

@@ -1,0 +1,68 @@
+// The services of an app with their replicas and updates. Restarts and scales them.
+
+import { changesApp } from "../lib/cluster.js";
+import { count } from "../lib/format.js";
+import { rolloutState, serviceState } from "../lib/health.js";
+import { html, useState } from "../lib/ui.js";
+import { Card, Empty, Facts, Meter, Notice } from "../parts/basics.js";
+import { AppAction } from "../parts/plan.js";
+import { Replicas } from "../parts/replicas.js";
+import { SiteLink } from "./sites.js";
+
+export function Services({ me, app, detail }) {
+  const [action, setAction] = useState(null);
+  const close = () => setAction(null);
+  const { summary, services, replicas, warnings = [] } = detail;
+  const replicasOf = (name) => replicas.filter((one) => one.replica.service === name);
+  const others = replicas.filter((one) => !services.some(({ service }) => service === one.replica.service));
+  const name = action?.service.service;
+  return html`
+    ${summary.conflicts.length > 0 && html`<${Notice} tone="warn"
+      text="This app was changed in two places at once, and revision ${summary.sequence} won."
+      hint="Deploy again to confirm which one should run." />`}
+    ${warnings.map((text) => html`<${Notice} tone="warn" text=${text} />`)}
+    ${services.map((service) => html`<${Service} key=${service.service} me=${me} service=${service}
+      replicas=${replicasOf(service.service)} onAction=${changesApp(me, app) && ((kind) => setAction({ kind, service }))} />`)}
+    ${others.length > 0 && html`<${Card} title="Other containers"><${Replicas} me=${me} label="Other containers" replicas=${others} /><//>`}
+    ${!services.length && !others.length && html`<${Empty}>This app has no running services.<//>`}
+    ${action?.kind === "scale" && html`<${Scale} app=${app} service=${action.service} onClose=${close} />`}
+    ${action?.kind === "restart" && html`<${AppAction} app=${app} title="Restart ${name}" confirm="Restart"
+      request=${{ action: "restart", services: [name] }} onClose=${close} />`}`;
+}
+
+const port = ({ published, target, protocol }) => `${published} → ${target}/${protocol}`;
+
+function Service({ me, service, replicas, onAction }) {
+  const { service: name, ready, wanted, urls = [], ports, scaling } = service;
+  const rollout = rolloutState(service);
+  const actions = onAction && html`
+    <button aria-label="Scale ${name}" onClick=${() => onAction("scale")}>Scale</button>
+    <button aria-label="Restart ${name}" onClick=${() => onAction("restart")}>Restart</button>`;
+  const facts = {
+    Replicas: `${ready} of ${wanted} ready`,
+    Sites: urls.length && html`<span class="links">${urls.map((url) => html`<${SiteLink} url=${url} />`)}</span>`,
+    Ports: ports.map(port).join(", "),
+    Autoscaling: scaling && `${scaling.min} to ${count(scaling.max, "replica")}${scaling.hold ? `; on hold: ${scaling.hold}` : ""}`,
+  };
+  return html`<${Card} title=${name} state=${serviceState(service, replicas)} actions=${actions}>
+    <${Facts} facts=${facts} />
+    <div role="status">
+      ${rollout && html`<${Notice} tone=${rollout.tone} text=${rollout.text}>
+        ${service.rollout.stage === "rolling" && html`<${Meter} value=${service.rollout.updated} max=${service.rollout.total} />`}
+      <//>`}
+    </div>
+    ${replicas.length > 0 && html`<${Replicas} me=${me} label="Replicas of ${name}" replicas=${replicas} />`}
+  <//>`;
+}
+
+function Scale({ app, service: { service, wanted }, onClose }) {
+  const [text, setText] = useState(String(wanted));
+  const valid = /^\d{1,9}$/.test(text);
+  const request = valid ? { action: "scale", service, replicas: Number(text) } : null;
+  return html`<${AppAction} app=${app} title="Scale ${service}" confirm="Scale" request=${request} onClose=${onClose}>
+    <label class="field">Replicas
+      <input type="number" min="0" autofocus value=${text} aria-invalid=${!valid} onInput=${(event) => setText(event.target.value)} />
+    </label>
+    ${!valid && html`<${Notice} tone="bad" role="alert" text="Enter a whole number, 0 or more." />`}
+  <//>`;
+}
