@@ -135,6 +135,7 @@ impl<E: Engine> Agent<E> {
                 sent.map_or_else(Answer::Refused, |()| Answer::Sent)
             }
             Request::Failures => Answer::Failures(cluster.failures.all()),
+            Request::GitChecks => Answer::GitChecks(self.git.checks()),
             Request::Check => Answer::Findings(self.check_here(cluster).await),
             Request::Fix => Answer::Findings(doctor::fix(Standing::Member).await),
         }
@@ -173,6 +174,7 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::Challenge { .. }
         | Request::TestChannel(_)
         | Request::Failures
+        | Request::GitChecks
         | Request::Check
         | Request::Fix
         | Request::Clock => return None,

@@ -1,9 +1,214 @@
-//! Apps that follow a Git branch.
+//! Apps that follow a Git branch: accepts settings, approvals and requests to sync.
+//!
+//! Reading order: what the cluster stores ([`records`]); what follows from it ([`steps`]) and how it is shown
+//! ([`view`]); which host polls ([`rounds`]), and what it does each time ([`round`]); how it runs Git ([`remote`],
+//! [`repository`]) and `muster up` ([`checkout`]).
 
+mod checkout;
+pub(super) mod local;
+mod records;
+mod remote;
+mod repository;
+mod round;
+mod rounds;
+mod settings;
+mod steps;
+pub(super) mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+
+use self::checkout::Checkout;
+use self::records::{Approval, Followed, Part, Requests, Source};
+use self::repository::Repository;
+use super::audit::Changed;
+use super::cluster::Cluster;
 use super::handle::Agent;
-use crate::api::GitDeploys;
+use super::rpc::{Answer, Request};
+use crate::api::{
+    ApiError, ApproveCommit, Asker, ErrorKind, GitAccepted, GitDeploys, GitPreview, GitRequest,
+    GitView, StoredChanged, short_commit,
+};
 use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::logic::state::State;
+use crate::model::{AppName, HostId};
 
-impl<E: Engine> GitDeploys for Agent<E> {}
+/// Timeout for asking a host when it last checked its repositories. The status is useful without that.
+const ASK_CHECKS: Duration = Duration::from_secs(1);
 
-pub(super) fn start<E: Engine>(_: &Agent<E>, _: &std::sync::Arc<super::cluster::Cluster<E>>) {}
+/// Starts polling.
+pub(super) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+    cluster.supervisor.spawn_until_stop("git", rounds::run(agent.clone(), Arc::clone(cluster)));
+}
+
+#[async_trait]
+impl<E: Engine> GitDeploys for Agent<E> {
+    async fn git_sources(&self) -> Result<Vec<GitView>, ApiError> {
+        self.git_views(|state| Ok(records::all(state))).await
+    }
+
+    async fn git_source(&self, app: &AppName) -> Result<GitView, ApiError> {
+        let app = app.clone();
+        let views = self.git_views(move |state| Ok(vec![records::find(state, &app)?])).await?;
+        views.into_iter().next().ok_or_else(|| ApiError::cluster("bug: a Git source has no view"))
+    }
+
+    async fn plan_git(&self, asker: &Asker, request: GitRequest) -> Result<GitPreview, ApiError> {
+        let cluster = self.cluster()?;
+        let known = cluster.core.look(|core| records::all(core.state())).await?;
+        let request = settings::checked(asker, request, &known)?;
+        let repository = Repository::open(&request)?;
+        let (branch, commit) = repository.newest(request.branch.as_deref()).await?;
+        let checkout = Checkout::new(self, &request, None);
+        let planned = checkout.run(&repository, (&branch, &commit), None).await;
+        checkout.remove().await;
+        let (subject, done) = planned?;
+        let known_hosts = repository.new_host_keys();
+        Ok(GitPreview { branch, commit, subject, plan: done.plan, known_hosts })
+    }
+
+    async fn set_git(&self, asker: &Asker, request: GitRequest) -> Result<GitAccepted, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("deploy git {}", request.app.as_ref().map_or("", AppName::as_str));
+        let mut changed = Changed { what, ..Changed::default() };
+        let set = async {
+            let known = cluster.core.look(|core| records::all(core.state())).await?;
+            let settings = settings::checked(asker, request, &known)?;
+            let (app, branch) = settings::complete(&settings)?;
+            // This host polls first.
+            repository::check_installed().await?;
+            let old = known.iter().find(|one| one.app == app);
+            changed.old = old.map(|old| old.source.place()).unwrap_or_default();
+            // The time keeps numbers rising after a source was removed and added again.
+            let number = old.map_or(0, Followed::next_number).max(cluster.core.now().wall.0);
+            let source = Source { number, host: cluster.host.clone(), branch, settings };
+            changed.new = source.place();
+            let name = Part::Source.of(&app);
+            let stored = self.write_stored(&cluster, name, Some(&source), |_| true).await?;
+            self.git.wake();
+            Ok(GitAccepted { request: number, stored })
+        };
+        let result = set.await;
+        self.note(&asker.by(), changed, &result).await;
+        result
+    }
+
+    async fn remove_git(&self, asker: &Asker, app: &AppName) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let remove = async {
+            let asked = app.clone();
+            cluster.core.look(move |core| records::find(core.state(), &asked)).await??;
+            let name = Part::Source.of(app);
+            let stored = self.write_stored::<()>(&cluster, name, None, |_| true).await?;
+            for name in [Part::Requests.of(app), Part::Status.of(app)] {
+                let asked = name.clone();
+                let exists = move |state: &State| state.stored_info(&asked).is_some();
+                self.write_stored::<()>(&cluster, name, None, exists).await?;
+            }
+            Ok(stored)
+        };
+        let result = remove.await;
+        let what = format!("deploy rm {app}");
+        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        result
+    }
+
+    async fn approve_git(
+        &self,
+        asker: &Asker,
+        app: &AppName,
+        request: ApproveCommit,
+    ) -> Result<GitAccepted, ApiError> {
+        let what = format!("deploy approve {app} {}", short_commit(&request.commit));
+        let by = match asker {
+            Asker::Local => None,
+            Asker::Operator(caller) => Some(caller.name.clone()),
+        };
+        let approve = |followed: &Followed, number| {
+            let commit = steps::approvable(followed, &request.commit)?;
+            let approval = Some(Approval { number, commit, by });
+            Ok(Requests { approval, ..followed.requests.clone() })
+        };
+        self.request_git(asker, app, what, approve).await
+    }
+
+    async fn sync_git(&self, asker: &Asker, app: &AppName) -> Result<GitAccepted, ApiError> {
+        let sync = |followed: &Followed, sync| Ok(Requests { sync, ..followed.requests.clone() });
+        self.request_git(asker, app, format!("deploy sync {app}"), sync).await
+    }
+}
+
+impl<E: Engine> Agent<E> {
+    /// Stores a request for the polling host, and records it in the audit log. `add` gets the number of the request.
+    async fn request_git(
+        &self,
+        asker: &Asker,
+        app: &AppName,
+        what: String,
+        add: impl FnOnce(&Followed, u64) -> Result<Requests, ApiError> + Send,
+    ) -> Result<GitAccepted, ApiError> {
+        let cluster = self.cluster()?;
+        let store = async {
+            let asked = app.clone();
+            let old = cluster.core.look(move |core| records::find(core.state(), &asked)).await??;
+            let number = old.next_number();
+            let requests = add(&old, number)?;
+            let is_unchanged = move |state: &State| {
+                records::find(state, &old.app).is_ok_and(|now| now.requested() == old.requested())
+            };
+            let name = Part::Requests.of(app);
+            let stored = self.write_stored(&cluster, name, Some(&requests), is_unchanged).await?;
+            if !stored.changed {
+                let words = format!("another request for app `{app}` arrived at the same time");
+                let error = ApiError::user(words).hint("try again");
+                return Err(ApiError { kind: ErrorKind::Conflict, ..error });
+            }
+            self.git.wake();
+            Ok(GitAccepted { request: number, stored })
+        };
+        let result = store.await;
+        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        result
+    }
+
+    /// Returns the views of the selected apps. Asks the polling hosts for the time of their last check, because storing
+    /// it would cause gossip while nothing changes.
+    async fn git_views(
+        &self,
+        select: impl FnOnce(&State) -> Result<Vec<Followed>, ApiError> + Send + 'static,
+    ) -> Result<Vec<GitView>, ApiError> {
+        let cluster = self.cluster()?;
+        let wall = cluster.core.now().wall;
+        let look = move |core: &Core| {
+            let with_poller = |one: &Followed| {
+                let poller = Some(one.poller()).filter(|host| steps::is_alive(core, host));
+                (poller.cloned(), view::view(core, one, wall))
+            };
+            select(core.state()).map(|all| all.iter().map(with_poller).collect::<Vec<_>>())
+        };
+        let views = cluster.core.look(look).await??;
+        let pollers: BTreeSet<HostId> = views.iter().filter_map(|(host, _)| host.clone()).collect();
+        let cluster = &*cluster;
+        let ask = |host: HostId| async move {
+            if host == cluster.host {
+                return (host, self.git.checks());
+            }
+            match self.ask(cluster, &host, &Request::GitChecks, ASK_CHECKS).await {
+                Ok(Answer::GitChecks(checks)) => (host, checks),
+                Ok(_) | Err(_) => (host, BTreeMap::new()),
+            }
+        };
+        let checks: BTreeMap<_, _> =
+            join_all(pollers.into_iter().map(ask)).await.into_iter().collect();
+        let with_check = |(host, view): (Option<HostId>, GitView)| {
+            let checked = host.and_then(|host| checks.get(&host)?.get(&view.app).copied());
+            GitView { checked: checked.map(|at| at.0), ..view }
+        };
+        Ok(views.into_iter().map(with_check).collect())
+    }
+}

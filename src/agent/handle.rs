@@ -1,6 +1,7 @@
 //! The agent, with or without a cluster. Its functions are in the files that use it.
 
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use super::clock::wall_millis;
 use super::cluster::Cluster;
 use super::consoles::seats::Seats;
 use super::end::End;
+use super::git_deploys::local::Local;
 use super::images::registry::Lookups;
 use super::panics::Panics;
 use crate::api::{ApiError, ErrorKind};
@@ -43,6 +45,8 @@ pub struct Agent<E> {
     pub(super) looks: Arc<Semaphore>,
     /// Cached responses of registries.
     pub(super) lookups: Arc<Lookups>,
+    /// Its state for apps that follow a Git branch.
+    pub(super) git: Arc<Local>,
     /// Start time in seconds since 1970.
     pub(super) started: f64,
     /// Its cluster, including one from which it was removed.
@@ -67,6 +71,7 @@ impl<E> Clone for Agent<E> {
             seats: Arc::clone(&self.seats),
             looks: Arc::clone(&self.looks),
             lookups: Arc::clone(&self.lookups),
+            git: Arc::clone(&self.git),
             started: self.started,
             cluster: self.cluster.clone(),
             end: self.end.clone(),
@@ -94,12 +99,20 @@ impl<E: Engine> Agent<E> {
             seats,
             looks,
             lookups: Arc::default(),
+            // This path stays valid while an upgrade replaces the file.
+            git: Arc::new(Local::new("/proc/self/exe".into())),
             started,
             cluster,
             end: watch::channel(None).0,
             panics: Panics::default(),
             setting_up,
         }
+    }
+
+    /// Sets the path of the `muster` program, for an agent that runs in another program such as a test.
+    #[must_use]
+    pub fn with_program(self, program: PathBuf) -> Self {
+        Self { git: Arc::new(Local::new(program)), ..self }
     }
 
     /// Returns the encryption of the state on disk.

@@ -159,20 +159,30 @@ fn of_app(from: Option<&Revision>, to: &Revision, all: &mut Vec<Difference>) {
             after: Some(after),
         });
     }
-    let objects = |revision: &Revision| {
-        let mut flat = BTreeMap::new();
-        let parts = serde_json::json!({
-            "networks": revision.networks,
-            "volumes": revision.volumes,
-            "jobs": revision.jobs.iter().map(|(name, job)| (name, triggers(job))).collect::<BTreeMap<_, _>>(),
-        });
-        flatten(String::new(), &parts, &mut flat);
-        flat
-    };
     let Some(from) = from else { return };
     for (key, before, after) in differing(&objects(from), &objects(to)) {
         all.push(Difference { service: None, key, before, after });
     }
+}
+
+/// Returns the networks, volumes and triggers of jobs as keys and values.
+fn objects(revision: &Revision) -> Flat {
+    let mut flat = BTreeMap::new();
+    let parts = serde_json::json!({
+        "networks": revision.networks,
+        "volumes": revision.volumes,
+        "jobs": revision.jobs.iter().map(|(name, job)| (name, triggers(job))).collect::<BTreeMap<_, _>>(),
+    });
+    flatten(String::new(), &parts, &mut flat);
+    flat
+}
+
+/// Returns a hash that is equal for revisions without [`differences`].
+pub(super) fn fingerprint(revision: &Revision) -> String {
+    let services: BTreeMap<_, _> =
+        revision.all_deployments().map(|(name, one)| (name, flat(one))).collect();
+    let all = serde_json::json!([revision.intent, objects(revision), services]);
+    sha256_hex(all.to_string().as_bytes())
 }
 
 /// Returns when a job runs. Its container is compared like a service.

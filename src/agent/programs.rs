@@ -84,9 +84,23 @@ pub(super) async fn call(
     input: &str,
     limit: Duration,
 ) -> Result<Ended, String> {
-    let mut child = Command::new(program)
-        .args(arguments)
-        .current_dir("/")
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir("/");
+    run(command, program, input, limit).await
+}
+
+/// Runs a prepared command. `program` names it in errors.
+///
+/// # Errors
+///
+/// See [`call`].
+pub(super) async fn run(
+    mut command: Command,
+    program: &str,
+    input: &str,
+    limit: Duration,
+) -> Result<Ended, String> {
+    let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

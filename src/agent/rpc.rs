@@ -113,6 +113,8 @@ pub(super) enum Request {
     TestChannel(Box<Receiver>),
     /// Returns why the host cannot deliver alerts or logs.
     Failures,
+    /// Returns when the host last checked the Git repository of each app.
+    GitChecks,
     /// Lets the host check itself.
     Check,
     /// Lets the host repair what is safe to repair.
@@ -162,6 +164,7 @@ impl Request {
             Self::Challenge { .. } => "challenge",
             Self::TestChannel(_) => "test channel",
             Self::Failures => "failures",
+            Self::GitChecks => "git checks",
             Self::Check => "check",
             Self::Fix => "fix",
         }
@@ -216,6 +219,8 @@ pub(super) enum Answer {
     Sent,
     /// To [`Request::Failures`]: channels and sinks, each with the reason.
     Failures(Vec<(StoredName, String)>),
+    /// To [`Request::GitChecks`].
+    GitChecks(BTreeMap<AppName, WallSeconds>),
     /// To [`Request::Check`] and [`Request::Fix`].
     Findings(Vec<Finding>),
     /// The request was rejected.

@@ -1,4 +1,248 @@
-//! Apps that follow a Git branch.
+//! API for apps that follow a Git branch, used by `muster deploy`.
 
-/// Apps that follow a Git branch.
-pub trait GitDeploys: Send + Sync + 'static {}
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+
+use super::access::Asker;
+use super::{ApiError, Change, StoredChanged};
+use crate::model::{AppName, RevisionId};
+
+/// Apps that follow a Git branch. Changes are stored durably on min(2, live) hosts.
+#[async_trait]
+pub trait GitDeploys: Send + Sync + 'static {
+    /// Returns all such apps by name.
+    async fn git_sources(&self) -> Result<Vec<GitView>, ApiError>;
+    /// Returns one of them.
+    async fn git_source(&self, app: &AppName) -> Result<GitView, ApiError>;
+    /// Fetches the branch and plans its newest commit. Changes nothing.
+    async fn plan_git(&self, asker: &Asker, request: GitRequest) -> Result<GitPreview, ApiError>;
+    /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
+    async fn set_git(&self, asker: &Asker, request: GitRequest) -> Result<GitAccepted, ApiError>;
+    /// Stops following. The app keeps running.
+    async fn remove_git(&self, asker: &Asker, app: &AppName) -> Result<StoredChanged, ApiError>;
+    /// Approves the pending commit. Returns `Conflict` if another one is pending.
+    async fn approve_git(
+        &self,
+        asker: &Asker,
+        app: &AppName,
+        request: ApproveCommit,
+    ) -> Result<GitAccepted, ApiError>;
+    /// Has the branch checked now and the commit applied again, which undoes manual changes. Approves nothing.
+    async fn sync_git(&self, asker: &Asker, app: &AppName) -> Result<GitAccepted, ApiError>;
+}
+
+/// `muster deploy git`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GitRequest {
+    /// The app; `None` plans with the name of the Compose project.
+    #[serde(default)]
+    pub app: Option<AppName>,
+    /// URL of the repository, without credentials. Local paths are only accepted from the host itself.
+    pub url: String,
+    /// The branch; `None` plans the default branch.
+    #[serde(default)]
+    pub branch: Option<String>,
+    /// The Compose project in the repository.
+    #[serde(flatten)]
+    pub project: GitProject,
+    /// Polling interval; `None` means a minute.
+    #[serde(default)]
+    pub every_seconds: Option<u64>,
+    /// Whether each commit waits for approval.
+    #[serde(default)]
+    pub approve: bool,
+    /// `None` uses the stored credential for the same URL, if there is one.
+    #[serde(default)]
+    pub credential: Option<GitCredential>,
+    /// Keys of the SSH server, as in a `known_hosts` file. `None` uses the stored ones for the same URL; without any, a
+    /// plan accepts the key that the server presents.
+    #[serde(default)]
+    pub known_hosts: Option<String>,
+}
+
+/// Selects a Compose project in a repository.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GitProject {
+    /// Its folder or Compose file; empty for the top of the repository.
+    pub path: String,
+    /// Compose files, relative to that folder.
+    pub files: Vec<String>,
+    /// Enabled profiles.
+    pub profiles: Vec<String>,
+    /// Files with variables instead of `.env`, relative to that folder.
+    pub env_files: Vec<String>,
+    /// Variables for interpolation. They take precedence over files.
+    pub variables: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for GitProject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Variables may contain passwords.
+        f.debug_struct("GitProject").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// Access to a private repository. No response contains it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GitCredential {
+    /// For HTTP and HTTPS.
+    Token {
+        /// The user name.
+        username: String,
+        /// An access token or password.
+        token: String,
+    },
+    /// A private SSH key without a passphrase.
+    SshKey(String),
+}
+
+impl fmt::Debug for GitCredential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep credentials out of logs.
+        f.write_str("GitCredential")
+    }
+}
+
+/// Request of `muster deploy approve`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApproveCommit {
+    /// Id of the commit, or at least its first 7 digits.
+    pub commit: String,
+}
+
+/// Response to a request that the cluster carries out in the background.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GitAccepted {
+    /// The request is done once [`GitView::handled`] reaches this number.
+    pub request: u64,
+    /// Where it is stored.
+    #[serde(flatten)]
+    pub stored: StoredChanged,
+}
+
+/// The result of trying a [`GitRequest`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct GitPreview {
+    /// The branch.
+    pub branch: String,
+    /// Its newest commit.
+    pub commit: String,
+    /// First line of the commit's message.
+    pub subject: String,
+    /// What the commit would change.
+    pub plan: GitPlan,
+    /// The key of an SSH server that was not known yet, for [`GitRequest::known_hosts`].
+    pub known_hosts: Option<String>,
+}
+
+/// What a commit changes.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct GitPlan {
+    /// The app.
+    pub app: AppName,
+    /// The revision that it was compared with.
+    pub from: Option<RevisionId>,
+    /// The first changes.
+    pub changes: Vec<Change>,
+    /// Number of further changes.
+    pub more_changes: usize,
+    /// Warnings and notes about the Compose file.
+    pub notes: Vec<String>,
+}
+
+/// An app that follows a branch. Contains no credentials or values of variables.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct GitView {
+    /// The app.
+    pub app: AppName,
+    /// URL of the repository.
+    pub url: String,
+    /// The branch.
+    pub branch: String,
+    /// Folder or Compose file in the repository; empty for its top.
+    pub path: String,
+    /// Polling interval.
+    pub every_seconds: u64,
+    /// Whether each commit waits for approval.
+    pub approve: bool,
+    /// Summary of the other fields.
+    pub state: GitState,
+    /// The commit that was last deployed and not rolled back.
+    pub running_commit: Option<String>,
+    /// First line of its message.
+    pub running_subject: Option<String>,
+    /// Who approved it.
+    pub approved_by: Option<String>,
+    /// The newest commit of the branch.
+    pub latest_commit: Option<String>,
+    /// The commit that waits for approval.
+    pub pending_commit: Option<String>,
+    /// First line of its message.
+    pub pending_subject: Option<String>,
+    /// What it would change.
+    pub pending_plan: Option<GitPlan>,
+    /// The revision that the last deployment submitted.
+    pub revision: Option<RevisionId>,
+    /// Its sequence number.
+    pub sequence: Option<u64>,
+    /// Manual changes since then.
+    pub drift: Vec<String>,
+    /// Warnings and notes about the Compose file of the last deployment.
+    pub notes: Vec<String>,
+    /// Why the app does not follow the branch. Can have several lines.
+    pub error: Option<String>,
+    /// Name of the host that polls the repository.
+    pub host: String,
+    /// Time of its last check in seconds since 1970; `None` if it has not checked yet or does not respond.
+    pub checked: Option<u64>,
+    /// Number of the last request that is done, see [`GitAccepted::request`].
+    pub handled: u64,
+}
+
+/// State of an app that follows a branch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GitState {
+    /// A request is being handled, or a commit is being fetched, built and submitted.
+    Syncing,
+    /// See [`GitView::error`].
+    Failed,
+    /// A commit waits for approval.
+    Pending,
+    /// The app was changed manually.
+    Drifted,
+    /// The newest commit is submitted, but not all of its replicas are ready.
+    Progressing,
+    /// The newest commit is running.
+    Synced,
+}
+
+/// Returns the abbreviated id of a commit.
+pub fn short_commit(commit: &str) -> &str {
+    commit.get(..7).unwrap_or(commit)
+}
+
+/// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CheckoutJob {
+    /// Folder with the files of the commit.
+    pub(crate) root: PathBuf,
+    pub(crate) project: GitProject,
+    /// `None` uses the name of the Compose project.
+    pub(crate) app: Option<AppName>,
+    /// The command for the app's history; `None` only plans.
+    pub(crate) command: Option<String>,
+}
+
+/// Its output, unless it fails.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CheckoutDone {
+    pub(crate) plan: GitPlan,
+    pub(crate) submitted: Option<super::Submitted>,
+}

@@ -73,6 +73,18 @@ pub(super) struct ProjectRest {
     /// Folder to use instead of the current one. If set, `COMPOSE_FILE` and similar variables are ignored.
     #[arg(skip)]
     pub(super) folder: Option<PathBuf>,
+    /// Set if the project is in a temporary checkout of a Git repository.
+    #[arg(skip)]
+    pub(super) checkout: Option<CheckoutArgs>,
+}
+
+/// A checkout of a Git repository.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct CheckoutArgs {
+    /// Its top folder.
+    pub(super) root: PathBuf,
+    /// Variables to use instead of the environment.
+    pub(super) variables: BTreeMap<String, String>,
 }
 
 impl From<ProjectArgsLong> for ProjectArgs {
@@ -93,6 +105,7 @@ impl ProjectArgs {
         self.rest.profiles.extend(later.rest.profiles);
         self.rest.env_files.extend(later.rest.env_files);
         self.rest.folder = later.rest.folder.or(self.rest.folder);
+        self.rest.checkout = later.rest.checkout.or(self.rest.checkout);
         self
     }
 }

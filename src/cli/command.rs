@@ -130,7 +130,7 @@ pub(super) async fn dispatch(
         Command::Up(args) => up::run(args, project, context).await,
         Command::Create(args) => up::create(args, project, context).await,
         Command::Plan(args) => plan::run(args, project, context).await,
-        Command::Deploy(args) => deploy::run(args, context).await,
+        Command::Deploy(args) => deploy::run(args, project, context).await,
         Command::Apply(args) => stacks::run(args, context).await,
         Command::Down(args) => down::run(args, project, context).await,
         Command::Adopt(args) => adopt::run(args, project, context).await,

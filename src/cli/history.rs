@@ -4,7 +4,7 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, printer, project, show};
-use crate::api::{Difference, RevisionView};
+use crate::api::RevisionView;
 use crate::model::AppName;
 
 /// Maximum number of changes for each revision. `muster diff` shows all.
@@ -60,7 +60,8 @@ pub(super) async fn run(
 
 fn row(one: &RevisionView) -> Vec<String> {
     let mark = if one.counts { " *" } else { "" };
-    let mut changes: Vec<String> = one.changes.iter().take(SHOWN).map(difference).collect();
+    let mut changes: Vec<String> =
+        one.changes.iter().take(SHOWN).map(ToString::to_string).collect();
     let more = one.changes.len().saturating_sub(SHOWN);
     if more > 0 {
         changes.push(format!("{more} more"));
@@ -77,19 +78,4 @@ fn row(one: &RevisionView) -> Vec<String> {
         one.command.clone(),
         show::or_dash(&changes.join(", ")),
     ]
-}
-
-/// Formats a difference: `web: image nginx:1 -> nginx:2`.
-fn difference(one: &Difference) -> String {
-    let service = one.service.as_ref().map(|service| format!("{service}: ")).unwrap_or_default();
-    let key = &one.key;
-    match (&one.before, &one.after) {
-        (None, Some(after)) if key.is_empty() => format!("{service}new, {after}"),
-        (Some(_), None) if key.is_empty() => format!("{service}gone"),
-        (Some(before), Some(after)) if before == after => format!("{service}{key} changed"),
-        (Some(before), Some(after)) => format!("{service}{key} {before} -> {after}"),
-        (None, Some(after)) => format!("{service}{key} {after}"),
-        (Some(_), None) => format!("{service}{key} gone"),
-        (None, None) => format!("{service}{key}"),
-    }
 }

@@ -139,7 +139,7 @@ fn options(args: &ProjectArgs) -> Result<LoadOptions, CliError> {
         project_name: rest.project_name,
         profiles: rest.profiles,
         env_files: rest.env_files,
-        environment: environment.collect(),
+        environment: rest.checkout.map_or_else(|| environment.collect(), |one| one.variables),
         working_directory,
         stdin: None,
         skip: Skip::default(),
@@ -201,7 +201,10 @@ pub(super) fn translated(
         command: command.to_owned(),
         at: now(),
     };
-    let translation = translate::translate(&loaded.project, &origin);
+    let translation = match &args.rest.checkout {
+        Some(checkout) => translate::translate_checkout(&loaded.project, &origin, &checkout.root),
+        None => translate::translate(&loaded.project, &origin),
+    };
     let places = Places::of(&loaded);
     // Informative notes are only shown by `check`.
     for note in translation.notes.iter().filter(|note| note.verdict != Verdict::Done) {

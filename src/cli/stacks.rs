@@ -269,7 +269,8 @@ async fn update(
             let line = Line::new(&context.printer, app.as_str());
             line.say("updating");
             let silent = context.silent();
-            let applied = up::apply_project(stack.wanted, command, args.timeout, &silent).await;
+            let wait = Wait::UpTo(args.timeout);
+            let applied = up::apply_project(stack.wanted, command, wait, &silent).await;
             let result = applied.map(drop);
             line.end(&result);
             (app, result)

@@ -313,7 +313,7 @@ pub(super) async fn planned(
 pub(super) async fn apply_project(
     mut wanted: Wanted,
     command: &str,
-    timeout: Duration,
+    wait: Wait,
     context: &Context,
 ) -> Result<Applied, CliError> {
     let client = context.client();
@@ -322,7 +322,7 @@ pub(super) async fn apply_project(
     let stopped = before.as_ref().map(stopped_by_hand).unwrap_or_default();
     let manner = Manner { stopped, ..Manner::default() };
     let request = planned(wanted, (&manner, false), command, &client, context).await?;
-    apply(context, &client, request, Wait::UpTo(timeout)).await
+    apply(context, &client, request, wait).await
 }
 
 /// Returns the current state of an app, or `None` if it does not exist.

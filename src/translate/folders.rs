@@ -36,28 +36,43 @@ enum Found {
     OfHosts,
 }
 
-/// Replaces the bind mounts of such folders by volumes, and refuses what cannot become one.
+/// Replaces the bind mounts of such folders by volumes, and refuses what cannot become one. With the `checkout` of a
+/// repository, only converts paths in it.
 pub(super) fn convert<'p>(
     project: &'p Project,
+    checkout: Option<&str>,
     files: &mut ProjectFiles,
     notes: &mut Notes,
 ) -> (Cow<'p, Project>, Vec<Folder>) {
     let home = clean_path(&project.working_dir.to_string_lossy());
+    let is_ours = |path: &String| checkout.map_or(!is_os_path(path), |root| is_within(path, root));
     let mut folders: BTreeMap<String, Folder> = BTreeMap::new();
     let mut changed = project.clone();
     for (name, service) in &mut changed.services {
         let is_global = is_global(service);
         for mount in &mut service.volumes {
-            let Some(path) = source(mount).filter(|path| !is_os_path(path)) else { continue };
+            let Some(path) = source(mount).filter(is_ours) else { continue };
             if files.of(mount).is_some() {
                 continue;
             }
-            let shown = shown(&path, &home);
+            // The location of a checkout differs between hosts.
+            let home = checkout.filter(|_| !is_within(&path, &home)).unwrap_or(&home);
+            let shown = shown(&path, home);
             let mut refuse = |reason: String, remedy: &str| {
                 notes.add(format!("services.{name}.volumes"), Verdict::Refused, reason, remedy);
             };
-            match found(mount, &path, &home) {
+            // A volume would keep the files of the first commit.
+            let is_content = checkout.is_some()
+                && !files.is_written(&path)
+                && fs::exists(&path).unwrap_or(false);
+            match found(mount, &path, home) {
                 Found::OfHosts => continue,
+                Found::File | Found::Folder if is_content => {
+                    let reason =
+                        format!("`{shown}` is too large to be part of the app, or has links");
+                    refuse(reason, "copy it into an image with `build`");
+                    continue;
+                }
                 Found::File => {
                     let reason =
                         format!("no host has the file `{shown}`, which the service may write to");
@@ -75,13 +90,13 @@ pub(super) fn convert<'p>(
                 **other != path && (is_within(&path, other) || is_within(other, &path))
             });
             if let Some(other) = other {
-                let other = self::shown(other, &home);
+                let other = self::shown(other, home);
                 let reason =
                     format!("`{shown}` overlaps with `{other}`, but each becomes a volume");
                 refuse(reason, "mount only the outer folder, or use a named volume");
                 continue;
             }
-            let volume = key(&path, &home);
+            let volume = key(&path, home);
             become_volume(mount, &volume);
             let service = ServiceName::new(name);
             folders.entry(path.clone()).or_insert(Folder { path, volume, service });

@@ -44,6 +44,7 @@ mod volumes;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 pub use build::{Build, BuildContext, SecretSource};
 pub use checks::read as read_checks;
@@ -56,7 +57,7 @@ pub use verdict::{By, Cell, Note, Row, Verdict};
 
 use muster_compose::project::{Project, Service};
 use muster_core::model::{
-    AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds,
+    AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds, clean_path,
 };
 use project_files::ProjectFiles;
 use scope::Scope;
@@ -143,13 +144,24 @@ impl Translation {
 
 /// Translates the enabled services and jobs.
 pub fn translate(project: &Project, context: &Context) -> Translation {
+    translate_from(project, context, None)
+}
+
+/// Translates a project in a temporary copy of a repository at `root`. Paths in it are treated like those of a machine
+/// outside the cluster, and all other paths belong to the hosts.
+pub fn translate_checkout(project: &Project, context: &Context, root: &Path) -> Translation {
+    let context = Context { remote: true, ..context.clone() };
+    translate_from(project, &context, Some(&clean_path(&root.to_string_lossy())))
+}
+
+fn translate_from(project: &Project, context: &Context, checkout: Option<&str>) -> Translation {
     let mut notes = Notes::default();
     keys::add_notes(project, &mut notes);
     let mut builds = Vec::new();
     let mut deployments = BTreeMap::new();
-    let mut project_files = ProjectFiles::new(project, context.remote);
+    let mut project_files = ProjectFiles::new(project, context.remote, checkout);
     let (changed, folders) = match context.remote {
-        true => folders::convert(project, &mut project_files, &mut notes),
+        true => folders::convert(project, checkout, &mut project_files, &mut notes),
         false => (Cow::Borrowed(project), Vec::new()),
     };
     let project = &*changed;

@@ -47,7 +47,8 @@ struct Entry {
 }
 
 impl ProjectFiles {
-    pub(super) fn new(project: &Project, remote: bool) -> Self {
+    /// In a `checkout` of a repository, all files count as project files.
+    pub(super) fn new(project: &Project, remote: bool, checkout: Option<&str>) -> Self {
         let folder = clean_path(&project.working_dir.to_string_lossy());
         let jobs = project.jobs.values().filter_map(as_service);
         let containers = project.services.values().cloned().chain(jobs).flat_map(|service| {
@@ -57,7 +58,10 @@ impl ProjectFiles {
         let mounts = containers.flat_map(|container| project.mounts_of(&container));
         let written = mounts.filter_map(|mount| {
             let source = source(&mount)?;
-            let is_inside = source != folder && is_within(&source, &folder);
+            let is_inside = match checkout {
+                Some(root) => is_within(&source, root),
+                None => source != folder && is_within(&source, &folder),
+            };
             (!is_inside || !is_read(&mount, &source, remote)).then_some(source)
         });
         Self { remote, written: written.collect(), known: BTreeMap::new(), room: ALL_MAX }
@@ -95,7 +99,8 @@ impl ProjectFiles {
         Some(entries?.into_iter().map(file).collect())
     }
 
-    fn is_written(&self, source: &str) -> bool {
+    /// Returns true if a service may write to a path.
+    pub(super) fn is_written(&self, source: &str) -> bool {
         // Each `up` from another machine sends such a file, but a folder that is written to only once.
         let is_apart = |other: &str| self.remote && source != other && Path::new(source).is_file();
         let overlaps = |other: &str| is_within(source, other) || is_within(other, source);

@@ -1,5 +1,6 @@
 //! Detects cluster problems that need attention. Pure.
 
+use crate::agent::git_deploys::view::blocked;
 use crate::agent::views;
 use crate::agent::volume_backups;
 use crate::api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
@@ -24,6 +25,11 @@ pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
             all.extend(of_services(&detail, &nodes));
         }
     }
+    all.extend(blocked(core).into_iter().map(|(app, reason)| {
+        let reason = reason.lines().next().unwrap_or_default();
+        let message = format!("app `{app}` does not follow its branch: {reason}");
+        alert(AlertKind::UpdateFailed, app.as_str(), &message)
+    }));
     let backups = volume_backups::overview(core);
     if backups.settings.is_some() {
         all.extend(backups.hosts.iter().flat_map(of_backups));

@@ -1,1 +1,85 @@
 //! Apps that follow a Git branch.
+
+use std::time::Duration;
+
+use super::{ASK, Client, ClientError, WORK, escape};
+use crate::api::{
+    ApproveCommit, GitAccepted, GitPreview, GitRequest, GitView, Named, StoredChanged,
+};
+use crate::model::AppName;
+
+/// Timeout for fetching and planning a commit. The agent's own limits are shorter.
+const FETCH: Duration = Duration::from_secs(30 * 60);
+
+impl Client {
+    /// [`crate::api::GitDeploys::git_sources`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn git_sources(&self) -> Result<Vec<GitView>, ClientError> {
+        self.get("/v1/git", ASK).await
+    }
+
+    /// [`crate::api::GitDeploys::git_source`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn git_source(&self, app: &AppName) -> Result<GitView, ClientError> {
+        self.get(&path(app, ""), ASK).await
+    }
+
+    /// [`crate::api::GitDeploys::plan_git`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn plan_git(&self, request: &GitRequest) -> Result<GitPreview, ClientError> {
+        self.post("/v1/git/plan", request, FETCH).await
+    }
+
+    /// [`crate::api::GitDeploys::set_git`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn set_git(&self, request: &GitRequest) -> Result<GitAccepted, ClientError> {
+        self.post("/v1/git/set", request, WORK).await
+    }
+
+    /// [`crate::api::GitDeploys::remove_git`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn remove_git(&self, app: &AppName) -> Result<StoredChanged, ClientError> {
+        self.post("/v1/git/remove", &Named { name: app.to_string() }, WORK).await
+    }
+
+    /// [`crate::api::GitDeploys::approve_git`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn approve_git(
+        &self,
+        app: &AppName,
+        request: &ApproveCommit,
+    ) -> Result<GitAccepted, ClientError> {
+        self.post(&path(app, "/approve"), request, WORK).await
+    }
+
+    /// [`crate::api::GitDeploys::sync_git`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn sync_git(&self, app: &AppName) -> Result<GitAccepted, ClientError> {
+        self.post(&path(app, "/sync"), &(), WORK).await
+    }
+}
+
+fn path(app: &AppName, rest: &str) -> String {
+    format!("/v1/apps/{}/git{rest}", escape(app.as_str()))
+}

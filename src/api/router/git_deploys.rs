@@ -1,7 +1,60 @@
 //! Apps that follow a Git branch.
 
-use super::Route;
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::routing::{get, post};
+
+use super::{Access, Asker_, Route, Shared_, json, with_body};
+use crate::api::Named;
+use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
-    Vec::new()
+    let route = |access, path, handler| Route { path, access, handler };
+    vec![
+        route(Access::Look, "/v1/git", get(all)),
+        // Agents apply the Compose file of a repository with their own rights, so only operators may choose one.
+        route(Access::Change, "/v1/git/plan", post(plan)),
+        route(Access::Change, "/v1/git/set", post(set)),
+        route(Access::Change, "/v1/git/remove", post(remove)),
+        route(Access::Look, "/v1/apps/{app}/git", get(one)),
+        route(Access::Change, "/v1/apps/{app}/git/approve", post(approve)),
+        route(Access::Change, "/v1/apps/{app}/git/sync", post(sync)),
+    ]
+}
+
+async fn all(State(s): Shared_) -> Response {
+    json(s.backend.git_sources().await)
+}
+
+async fn one(State(s): Shared_, Path(app): Path<String>) -> Response {
+    json(s.backend.git_source(&AppName::new(app)).await)
+}
+
+async fn plan(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.plan_git(&asker, request).await).await
+}
+
+async fn set(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.set_git(&asker, request).await).await
+}
+
+async fn remove(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |Named { name }| s.backend.remove_git(&asker, &AppName::new(name)).await)
+        .await
+}
+
+async fn approve(
+    State(s): Shared_,
+    Extension(asker): Asker_,
+    Path(app): Path<String>,
+    body: Body,
+) -> Response {
+    let app = AppName::new(app);
+    with_body(body, async |request| s.backend.approve_git(&asker, &app, request).await).await
+}
+
+async fn sync(State(s): Shared_, Extension(asker): Asker_, Path(app): Path<String>) -> Response {
+    json(s.backend.sync_git(&asker, &AppName::new(app)).await)
 }

@@ -1,5 +1,7 @@
 //! API types for the history of apps and their updates.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::{Intent, RevisionId, RolloutOrder, ServiceName, Stage};
@@ -70,4 +72,23 @@ pub struct Difference {
     pub before: Option<String>,
     /// The new value; `None` if it was removed.
     pub after: Option<String>,
+}
+
+impl fmt::Display for Difference {
+    /// Formats it like `web: image nginx:1 -> nginx:2`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, key, before, after } = self;
+        if let Some(service) = service {
+            write!(f, "{service}: ")?;
+        }
+        match (before, after) {
+            (None, Some(after)) if key.is_empty() => write!(f, "new, {after}"),
+            (Some(_), None) if key.is_empty() => write!(f, "gone"),
+            (Some(before), Some(after)) if before == after => write!(f, "{key} changed"),
+            (Some(before), Some(after)) => write!(f, "{key} {before} -> {after}"),
+            (None, Some(after)) => write!(f, "{key} {after}"),
+            (Some(_), None) => write!(f, "{key} gone"),
+            (None, None) => write!(f, "{key}"),
+        }
+    }
 }

@@ -59,6 +59,7 @@ impl Project {
                 profiles: rest.profiles,
                 env_files: or(rest.env_files, &self.env_files),
                 folder: rest.folder,
+                checkout: rest.checkout,
             },
             files: or(files, &self.files),
         }

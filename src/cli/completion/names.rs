@@ -54,7 +54,7 @@ impl Known {
             project_directory: paths("project_directory").pop(),
             profiles: all("profiles"),
             env_files: paths("env_files"),
-            folder: None,
+            ..ProjectRest::default()
         };
         let said = Said { socket: paths("socket").pop(), context: all("context").pop() };
         Self { project: ProjectArgs { files: paths("files"), rest }, said }

@@ -1,0 +1,151 @@
+//! Downloads a commit into a temporary folder, and plans or applies it with `muster deploy checkout`. A separate process
+//! can use the code of `muster up`, and keeps the memory for build contexts out of the agent.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::remote::folder_name;
+use super::repository::{Repository, with_clean_environment};
+use crate::agent::handle::Agent;
+use crate::agent::programs;
+use crate::api::{ApiError, CheckoutDone, CheckoutJob, GitRequest};
+use crate::model::AppName;
+
+/// Timeout for planning a commit.
+const PLAN: Duration = Duration::from_secs(5 * 60);
+/// Timeout for building and submitting a commit.
+const APPLY: Duration = Duration::from_secs(60 * 60);
+/// Maximum number of notes about a Compose file. They are stored on every host.
+const NOTES_MAX: usize = 12;
+/// Maximum length of a note in characters.
+const NOTE_MAX: usize = 400;
+
+/// Returns the folder that contains all checkouts.
+pub(super) fn folder(data_dir: &Path) -> PathBuf {
+    let folder = data_dir.join("git");
+    std::path::absolute(&folder).unwrap_or(folder)
+}
+
+/// A temporary folder for the commits of a repository.
+pub(super) struct Checkout<'a> {
+    folder: PathBuf,
+    program: &'a Path,
+    socket: &'a Path,
+    settings: &'a GitRequest,
+}
+
+impl<'a> Checkout<'a> {
+    /// Uses the folder of `app`, or one of its own. Creates nothing yet.
+    pub(super) fn new<E>(
+        agent: &'a Agent<E>,
+        settings: &'a GitRequest,
+        app: Option<&AppName>,
+    ) -> Self {
+        let name = app.map_or_else(|| agent.git.plan_folder(), AppName::to_string);
+        let folder = folder(&agent.config.data_dir).join(name);
+        Self { folder, program: &agent.git.program, socket: &agent.config.socket, settings }
+    }
+
+    /// Plans a commit of a branch, and applies it if there is a `command` for the history. Also returns its subject.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be downloaded, loaded or built, or the cluster refuses it.
+    pub(super) async fn run(
+        &self,
+        repository: &Repository<'_>,
+        (branch, commit): (&str, &str),
+        command: Option<String>,
+    ) -> Result<(String, CheckoutDone), ApiError> {
+        self.remove().await;
+        let root = self.folder.join(folder_name(&self.settings.url));
+        on_disk(&root, |root| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
+            .await?;
+        let subject = repository.download(branch, commit, &root).await?;
+        on_disk(&root, normalise).await?;
+        let (project, app) = (self.settings.project.clone(), self.settings.app.clone());
+        Ok((subject, self.run_job(&CheckoutJob { root, project, app, command }).await?))
+    }
+
+    async fn run_job(&self, job: &CheckoutJob) -> Result<CheckoutDone, ApiError> {
+        let input = serde_json::to_string(job)
+            .map_err(|error| ApiError::user(format!("cannot use the data folder: {error}")))?;
+        let mut command = with_clean_environment(self.program);
+        command.arg0("muster").arg("--socket").arg(self.socket).args(["deploy", "checkout"]);
+        let limit = if job.command.is_some() { APPLY } else { PLAN };
+        let ended = programs::run(command, "muster up", &input, limit).await;
+        let ended = ended.map_err(ApiError::cluster)?;
+        // Users know paths relative to the repository.
+        let root = job.root.display().to_string();
+        let text = |bytes: &[u8]| {
+            String::from_utf8_lossy(bytes).replace(&format!("{root}/"), "").replace(&root, ".")
+        };
+        let stderr = text(&ended.stderr);
+        let output = serde_json::from_str::<Result<CheckoutDone, ApiError>>(&text(&ended.stdout));
+        let mut done = output.map_err(|_| {
+            let last: String =
+                stderr.lines().last().unwrap_or_default().chars().take(NOTE_MAX).collect();
+            ApiError::cluster(format!("`muster up` ended without a result: {last}"))
+        })??;
+        let printed = stderr.lines().filter_map(|line| {
+            line.strip_prefix("warning: ").or_else(|| line.strip_prefix("note: "))
+        });
+        let notes = done.plan.notes.iter().map(String::as_str).chain(printed).take(NOTES_MAX);
+        done.plan.notes = notes.map(|note| note.chars().take(NOTE_MAX).collect()).collect();
+        Ok(done)
+    }
+
+    /// Deletes the files.
+    pub(super) async fn remove(&self) {
+        remove(&self.folder).await;
+    }
+}
+
+impl Drop for Checkout<'_> {
+    /// Deletes the files of a checkout that was cancelled. Otherwise, there are none left.
+    fn drop(&mut self) {
+        // What remains is deleted before the next checkout, or when the agent starts.
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Deletes a folder with checkouts, if it exists.
+pub(super) async fn remove(folder: &Path) {
+    if let Err(error) = tokio::fs::remove_dir_all(folder).await
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(folder = %folder.display(), %error, "cannot delete a Git checkout");
+    }
+}
+
+async fn on_disk(root: &Path, work: fn(&Path) -> io::Result<()>) -> Result<(), ApiError> {
+    let path = root.to_owned();
+    let result = tokio::task::spawn_blocking(move || work(&path)).await;
+    result.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| {
+        ApiError::cluster(format!("cannot write to `{}`: {error}", root.display()))
+            .hint("check the free disk space on this host")
+    })
+}
+
+/// Deletes Git's own files, and sets permissions that do not depend on the agent's umask. Images and project files are
+/// then the same on every host.
+fn normalise(root: &Path) -> io::Result<()> {
+    fs::remove_dir_all(root.join(".git"))?;
+    let mut paths = vec![root.to_owned()];
+    while let Some(path) = paths.pop() {
+        let about = fs::symlink_metadata(&path)?;
+        if about.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                paths.push(entry?.path());
+            }
+        }
+        if !about.is_symlink() {
+            let mode = if about.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 };
+            fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! Validates the settings of a Git source, without contacting the repository.
+
+use std::time::Duration;
+
+use super::records::{Followed, Part};
+use super::remote::Remote;
+use crate::agent::destinations::check_local;
+use crate::api::{ApiError, Asker, GitCredential, GitProject, GitRequest};
+use crate::model::{AppName, clean_path};
+
+/// Default polling interval.
+const EVERY: Duration = Duration::from_secs(60);
+/// Shortest polling interval. Each check starts Git and opens a connection.
+const EVERY_MIN: Duration = Duration::from_secs(5);
+/// Longest polling interval.
+const EVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Returns the polling interval.
+pub(super) fn every(settings: &GitRequest) -> Duration {
+    settings.every_seconds.map_or(EVERY, Duration::from_secs)
+}
+
+/// Returns valid settings, with the credential and host keys of a known source if they have none.
+///
+/// # Errors
+///
+/// If a setting is invalid, or not available to this client.
+pub(super) fn checked(
+    asker: &Asker,
+    mut request: GitRequest,
+    known: &[Followed],
+) -> Result<GitRequest, ApiError> {
+    let remote = Remote::parse(&request.url)?;
+    if remote == Remote::Path {
+        check_local(asker, "a repository on a host's disk")?;
+    }
+    // Prefer the app's own source, then the newest one.
+    let same = known.iter().filter(|one| one.source.settings.url == request.url);
+    let same = same.max_by_key(|one| (Some(&one.app) == request.app.as_ref(), one.source.number));
+    if let Some(GitRequest { credential, known_hosts, .. }) = same.map(|one| &one.source.settings) {
+        request.credential = request.credential.or_else(|| credential.clone());
+        request.known_hosts = request.known_hosts.or_else(|| known_hosts.clone());
+    }
+    check_credential(&remote, request.credential.as_ref())?;
+    request.app.as_ref().map(check_app).transpose()?;
+    request.branch.as_deref().map(check_branch).transpose()?;
+    if !(EVERY_MIN..=EVERY_MAX).contains(&every(&request)) {
+        let words = format!("invalid polling interval of {} s", every(&request).as_secs());
+        return Err(ApiError::user(words).hint("use `--every` with a time from `5s` to `30d`"));
+    }
+    request.project = checked_project(request.project)?;
+    Ok(request)
+}
+
+/// Returns the app and the branch of settings that are to be stored.
+///
+/// # Errors
+///
+/// If something is missing that a plan determines.
+pub(super) fn complete(settings: &GitRequest) -> Result<(AppName, String), ApiError> {
+    let missing = |field: &str| {
+        ApiError::user(format!("the request has no `{field}`"))
+            .hint("copy it from the response of `/v1/git/plan`")
+    };
+    if Remote::parse(&settings.url)? == Remote::Ssh && settings.known_hosts.is_none() {
+        return Err(missing("known_hosts"));
+    }
+    let app = settings.app.clone().ok_or_else(|| missing("app"))?;
+    Ok((app, settings.branch.clone().ok_or_else(|| missing("branch"))?))
+}
+
+fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Result<(), ApiError> {
+    let is_line = |text: &str| !text.is_empty() && !text.contains(char::is_control);
+    let (message, hint) = match (remote, credential) {
+        (Remote::Web(_) | Remote::Daemon | Remote::Path, None) => return Ok(()),
+        (Remote::Web(_), Some(GitCredential::Token { username, token })) => {
+            if is_line(username) && is_line(token) {
+                return Ok(());
+            }
+            ("the user name or token is empty or has several lines", "pass only the token")
+        }
+        (Remote::Ssh, Some(GitCredential::SshKey(key))) => {
+            if key.contains("PRIVATE KEY-----") {
+                return Ok(());
+            }
+            ("the SSH key is not a private key", "pass the file without `.pub`")
+        }
+        (Remote::Ssh, None | Some(GitCredential::Token { .. })) => {
+            ("an SSH URL needs a key", "pass a deploy key with `--ssh-key FILE`, or use HTTPS")
+        }
+        (Remote::Daemon | Remote::Path, Some(GitCredential::Token { .. })) => {
+            ("a token needs an HTTPS URL", "use `https://HOST/PATH`")
+        }
+        (Remote::Web(_) | Remote::Daemon | Remote::Path, Some(GitCredential::SshKey(_))) => {
+            ("an SSH key needs an SSH URL", "use `git@HOST:PATH`")
+        }
+    };
+    Err(ApiError::user(message).hint(hint))
+}
+
+fn check_app(app: &AppName) -> Result<(), ApiError> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
+    let fits =
+        [Part::Source, Part::Requests, Part::Status].iter().all(|one| one.of(app).is_valid());
+    if fits && app.as_str().chars().all(is_allowed) {
+        return Ok(());
+    }
+    Err(ApiError::user(format!("`{app}` is not a valid name for an app that follows a branch")).hint(
+        "use `-p` with up to 58 lower-case letters, digits, `-` and `_`, and a letter or digit at \
+         both ends",
+    ))
+}
+
+/// Rejects names that Git would read as a pattern or a refspec.
+fn check_branch(branch: &str) -> Result<(), ApiError> {
+    let is_special = |c: char| c.is_control() || " ~^:?*[\\".contains(c);
+    if branch.is_empty() || branch.contains(is_special) || branch.contains("..") {
+        return Err(ApiError::user(format!("invalid branch name `{branch}`"))
+            .hint("use a name such as `main`"));
+    }
+    Ok(())
+}
+
+/// Returns the project with a clean path.
+fn checked_project(project: GitProject) -> Result<GitProject, ApiError> {
+    let path = clean_path(&project.path);
+    let files = project.files.iter().chain(&project.env_files);
+    for given in std::iter::once(&project.path).chain(files) {
+        let whole = if *given == project.path { path.clone() } else { format!("{path}/{given}") };
+        let is_outside = clean_path(&whole).split('/').next() == Some("..");
+        if is_outside || given.starts_with('/') || given == "-" {
+            return Err(ApiError::user(format!("`{given}` is not a path in the repository"))
+                .hint("use a relative path, such as `apps/shop`"));
+        }
+    }
+    Ok(GitProject { path: if path == "." { String::new() } else { path }, ..project })
+}

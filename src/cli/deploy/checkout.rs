@@ -1,0 +1,129 @@
+//! `muster deploy checkout`, which agents run: plans or applies the files of a commit like `muster up`. Reads a
+//! [`CheckoutJob`] from standard input, and writes the result or the error as JSON.
+
+use std::path::{Path, PathBuf};
+
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+use crate::api::client::Client;
+use crate::api::{Advice, ApiError, CheckoutDone, CheckoutJob, GitPlan, GitProject};
+use crate::cli::apply::{self, Wait};
+use crate::cli::args::{CheckoutArgs, ProjectArgs, ProjectRest};
+use crate::cli::errors::{CliError, Kind, Outcome};
+use crate::cli::wanted::{Manner, Selection, Wanted};
+use crate::cli::{Context, printer, up};
+use crate::compose::has_project;
+use crate::model::{MountSource, Revision, clean_path, relative_to};
+
+/// Maximum number of changes or notes in the result. The agent stores it on every host.
+const LISTED_MAX: usize = 50;
+/// Maximum length of an error in characters.
+const ERROR_MAX: usize = 8000;
+
+pub(super) async fn run(context: &Context) -> Result<Outcome, CliError> {
+    // An agent that restarts deletes the checkout, and a build must not continue with part of it. This only fails for
+    // an invalid signal.
+    let _ = set_parent_process_death_signal(Some(Signal::KILL));
+    let job = serde_json::from_reader(std::io::stdin())
+        .map_err(|error| CliError::user(format!("only agents can use this command: {error}")))?;
+    let result = carry_out(job, context).await.map_err(flattened);
+    context.printer.json_line(&result).map(|()| Outcome::Done)
+}
+
+async fn carry_out(job: CheckoutJob, context: &Context) -> Result<CheckoutDone, CliError> {
+    let client = context.client();
+    // Warnings go to standard error, where the agent collects them.
+    let mut wanted = Wanted::load(Selection::default(), project(&job)?, "up", context)?;
+    check_mounts(&wanted.translation.revision, &job.root)?;
+    hide_local_files(&mut wanted, &client).await?;
+    let (preview, _) = wanted.preview(&client, &Manner::default()).await?;
+    apply::refused(&preview)?;
+    let note = |Advice { message, hint }: Advice| match hint {
+        Some(hint) => format!("{message}; {hint}"),
+        None => message,
+    };
+    let plan = GitPlan {
+        app: preview.app,
+        from: preview.from,
+        more_changes: preview.changes.len().saturating_sub(LISTED_MAX),
+        changes: preview.changes.into_iter().take(LISTED_MAX).collect(),
+        notes: preview.notes.into_iter().take(LISTED_MAX).map(note).collect(),
+    };
+    let Some(command) = job.command else { return Ok(CheckoutDone { plan, submitted: None }) };
+    // Without progress, the error of a failed build contains its last lines.
+    let applied = up::apply_project(wanted, &command, Wait::No, &context.silent()).await?;
+    Ok(CheckoutDone { plan, submitted: Some(applied.submitted) })
+}
+
+/// Returns the options that select the project in the checkout.
+fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
+    let GitProject { path, files, profiles, env_files, mut variables } = job.project.clone();
+    let mut files: Vec<PathBuf> = files.into_iter().map(PathBuf::from).collect();
+    let mut folder = PathBuf::from(clean_path(&job.root.join(&path).to_string_lossy()));
+    if folder.is_file() {
+        files.insert(0, folder.clone());
+        folder.pop();
+    }
+    // Compose would continue its search in the folders above.
+    if !folder.is_dir() || files.is_empty() && !has_project(&folder) {
+        let place = if path.is_empty() { "at its top".to_owned() } else { format!("in `{path}`") };
+        return Err(CliError::user(format!("the repository has no Compose file {place}"))
+            .hint("name its folder or the file with `--path`"));
+    }
+    variables.entry("PWD".to_owned()).or_insert_with(|| folder.display().to_string());
+    let rest = ProjectRest {
+        project_name: job.app.as_ref().map(ToString::to_string),
+        project_directory: None,
+        profiles,
+        env_files: env_files.into_iter().map(PathBuf::from).collect(),
+        folder: Some(folder),
+        checkout: Some(CheckoutArgs { root: job.root.clone(), variables }),
+    };
+    Ok(ProjectArgs { files, rest })
+}
+
+/// Refuses mounts that still refer to the checkout, which is deleted afterwards.
+fn check_mounts(revision: &Revision, root: &Path) -> Result<(), CliError> {
+    let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
+    let binds = mounts.filter_map(|mount| match &mount.source {
+        MountSource::Bind { path, .. } => Some(path.clone()),
+        MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
+    });
+    let root = clean_path(&root.to_string_lossy());
+    for path in binds.chain(revision.volumes.values().filter_map(|volume| volume.bound_path())) {
+        if let Some(inside) = relative_to(&path, &root) {
+            return Err(CliError::user(format!("cannot mount `./{inside}` from a repository"))
+                .hint("commit it and mount it read-only, or use a named volume"));
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the agent from preferring paths of this host. It only does that for a revision without a host, and which host
+/// polls must make no difference.
+async fn hide_local_files(wanted: &mut Wanted, client: &Client) -> Result<(), CliError> {
+    if let Some(host) = client.status().await?.host {
+        wanted.translation.revision.origin.host = host;
+    }
+    Ok(())
+}
+
+/// Combines all problems of an error and its excerpt in one message.
+fn flattened(error: CliError) -> ApiError {
+    let CliError { kind, mut complaints, excerpt } = error;
+    let is_single = complaints.len() == 1 && excerpt.is_none();
+    let hint = complaints.first_mut().filter(|_| is_single).and_then(|one| one.hint.take());
+    let problems = complaints.into_iter().map(|one| match one.hint {
+        Some(hint) => format!("{}\n  hint: {hint}", one.message),
+        None => one.message,
+    });
+    let text = problems.chain(excerpt).collect::<Vec<_>>().join("\n");
+    let text = text.lines().map(printer::uncoloured).collect::<Vec<_>>().join("\n");
+    let message: String = text.trim_start_matches("error: ").chars().take(ERROR_MAX).collect();
+    match kind {
+        Kind::User | Kind::Usage => ApiError::user(message).hint_if(hint),
+        Kind::Cluster | Kind::Interrupted | Kind::BrokenPipe => {
+            ApiError::cluster(message).hint_if(hint)
+        }
+    }
+}

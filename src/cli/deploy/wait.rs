@@ -1,0 +1,113 @@
+//! Waits until the polling host has handled a request, and the commit runs.
+
+use std::time::{Duration, Instant};
+
+use super::status;
+use crate::api::client::Client;
+use crate::api::{GitAccepted, GitState, GitView, Submitted, short_commit};
+use crate::cli::errors::{CliError, Kind, Outcome};
+use crate::cli::follow::{Goal, LOOK, PATIENCE, Until, follow, is_passing};
+use crate::cli::{Context, args, printer, show};
+use crate::model::AppName;
+
+/// Options of commands that deploy a commit.
+#[derive(Debug, clap::Args)]
+pub(super) struct WaitArgs {
+    /// Do not wait until the commit runs
+    #[arg(short, long)]
+    detach: bool,
+    /// Maximum time to wait
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    timeout: Duration,
+}
+
+/// Returns how to check a source later.
+pub(super) fn how_to_look(app: &AppName) -> String {
+    format!("the cluster continues; check with `muster deploy status {app}`")
+}
+
+impl WaitArgs {
+    /// Waits unless detached, and reports the result.
+    ///
+    /// # Errors
+    ///
+    /// If the commit fails, or the time is over.
+    pub(super) async fn until_done(
+        &self,
+        app: &AppName,
+        accepted: GitAccepted,
+        context: &Context,
+    ) -> Result<Outcome, CliError> {
+        context.if_interrupted(how_to_look(app));
+        let (client, begun) = (context.client(), Instant::now());
+        let mut view = client.git_source(app).await?;
+        if self.detach {
+            context.printer.say(&how_to_look(app));
+            return print_json(&view, context);
+        }
+        context.printer.say(&format!("waiting for `{}` to fetch and build the commit", view.host));
+        view = self.until_handled(app, accepted.request, &client).await?;
+        if let Some((revision, sequence)) = view.revision.clone().zip(view.sequence)
+            && view.drift.is_empty()
+            && matches!(view.state, GitState::Progressing | GitState::Pending)
+        {
+            let submitted = Submitted { revision, sequence, changed: true, stored: 0, alive: 0 };
+            let limit = Some(self.timeout.saturating_sub(begun.elapsed()));
+            let goal = Goal { app, submitted: &submitted, until: Until::Ready, limit };
+            // New settings or a restart can leave the app at a later revision, which nobody waits for.
+            if !is_superseded(&client, app, sequence).await {
+                follow(context, &client, &goal).await?;
+                view = client.git_source(app).await?;
+            }
+        }
+        print_json(&view, context)?;
+        if let Some(error) = &view.error {
+            return Err(failure(error));
+        }
+        if let Some(commit) = view.running_commit.as_deref().map(short_commit) {
+            context.printer.say(&format!("app `{app}` runs commit {commit} of `{}`", view.branch));
+        }
+        status::say_next_steps(&view, context);
+        Ok(Outcome::Done)
+    }
+
+    async fn until_handled(
+        &self,
+        app: &AppName,
+        request: u64,
+        client: &Client,
+    ) -> Result<GitView, CliError> {
+        let (begun, mut heard) = (Instant::now(), Instant::now());
+        while begun.elapsed() < self.timeout {
+            match client.git_source(app).await {
+                Ok(view) if view.handled >= request && view.state != GitState::Syncing => {
+                    return Ok(view);
+                }
+                Ok(_) => heard = Instant::now(),
+                Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {}
+                Err(error) => return Err(error.into()),
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        let words = format!("app `{app}` is not deployed after {}", show::elapsed(self.timeout));
+        Err(CliError::cluster(words).hint(how_to_look(app)))
+    }
+}
+
+async fn is_superseded(client: &Client, app: &AppName, sequence: u64) -> bool {
+    client.app(app).await.is_ok_and(|detail| detail.summary.sequence > sequence)
+}
+
+fn print_json(view: &GitView, context: &Context) -> Result<Outcome, CliError> {
+    if context.json {
+        context.printer.json(view)?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Returns the error for a text with several lines, such as an excerpt of a Compose file.
+pub(super) fn failure(text: &str) -> CliError {
+    let lines: Vec<String> = text.lines().map(printer::line).collect();
+    let excerpt = format!("{} {}", printer::Paint::Red.on("error:"), lines.join("\n"));
+    CliError { kind: Kind::User, complaints: Vec::new(), excerpt: Some(excerpt) }
+}
