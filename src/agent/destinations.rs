@@ -82,7 +82,7 @@ fn command(name: &StoredName) -> &'static str {
 
 /// Rejects operators, for settings that would give them root on every host.
 pub(super) fn check_local(asker: &Asker, what: &str) -> Result<(), ApiError> {
-    crate::api::Access::Here.judge(asker).map_err(|error| ApiError {
+    asker.require_local().map_err(|error| ApiError {
         message: format!("{what} can only be chosen on a host of the cluster"),
         ..error
     })

@@ -45,11 +45,7 @@ pub(super) async fn invite<E: Engine>(
     request: OperatorRequest,
 ) -> Result<OperatorToken, ApiError> {
     let OperatorRequest { name, role, ttl_seconds } = request;
-    let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
-    if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(good) {
-        return Err(ApiError::user(format!("invalid operator name `{name}`"))
-            .hint(format!("use at most {NAME_MAX} letters, digits, `-`, `_`, `.` and `@`")));
-    }
+    check_name(&name)?;
     if ttl_seconds == 0 {
         return Err(ApiError::user("the invitation must be valid for at least one second"));
     }
@@ -62,6 +58,16 @@ pub(super) async fn invite<E: Engine>(
     let lifetime = Duration::from_secs(ttl_seconds);
     let token = cluster.create_token(lifetime, Purpose::Operator(invitation), 1, by).await?;
     Ok(OperatorToken { token, name, role, ttl_seconds })
+}
+
+/// Rejects a name that a person cannot have.
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+    let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
+    if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(good) {
+        return Err(ApiError::user(format!("invalid operator name `{name}`"))
+            .hint(format!("use at most {NAME_MAX} letters, digits, `-`, `_`, `.` and `@`")));
+    }
+    Ok(())
 }
 
 /// Returns the operator with this name.
@@ -158,6 +164,8 @@ impl<E: Engine> Agent<E> {
             return Err(ApiError::user("an operator cannot remove itself")
                 .hint("ask another operator, or run this on a cluster host"));
         }
+        // First, because the command cannot be repeated once the operator is gone.
+        self.revoke_roles(cluster, &name).await?;
         let (stored, alive) = self.refuse_key(cluster, id.clone()).await?;
         tracing::warn!(%id, name, "removed an operator from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })

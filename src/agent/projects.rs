@@ -1,7 +1,268 @@
-//! Members and limits of projects.
+//! Stores the roles and limits of projects. `limits` checks changes against the limits, `volumes` measures volumes, and
+//! `confine` keeps what members deploy inside their project.
 
+pub(super) mod limits;
+pub(super) mod volumes;
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+
+use super::audit::Changed;
+use super::cluster::Cluster;
 use super::handle::Agent;
-use crate::api::Projects;
+use super::operators::check_name;
+use super::stored::managed::read_all;
+use crate::api::{
+    Advice, ApiError, Asker, ErrorKind, ProjectChanged, ProjectView, Projects, SetLimits,
+    StoredChanged, did_you_mean,
+};
 use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::logic::quota::Quota;
+use crate::logic::state::State;
+use crate::model::{
+    AppName, Intent, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role, StoredKind,
+};
 
-impl<E: Engine> Projects for Agent<E> {}
+/// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
+const MEMBERS_MAX: usize = 200;
+
+#[async_trait]
+impl<E: Engine> Projects for Agent<E> {
+    async fn roles_of(&self, name: &str) -> Result<BTreeMap<AppName, ProjectRole>, ApiError> {
+        let name = name.to_owned();
+        self.cluster()?.core.look(move |core| roles_of(core.state(), &name)).await
+    }
+
+    async fn projects(&self) -> Result<Vec<ProjectView>, ApiError> {
+        self.cluster()?.core.look(|core| all(core.state()).into_values().collect()).await
+    }
+
+    async fn project(&self, app: &AppName) -> Result<ProjectView, ApiError> {
+        let cluster = self.cluster()?;
+        let name = app.clone();
+        let found = cluster.core.look(move |core| all(core.state()).remove(&name)).await?;
+        let mut project = found.ok_or_else(|| ApiError {
+            kind: ErrorKind::NotFound,
+            message: format!("no project `{app}` in this cluster"),
+            hint: Some("run `muster project ls` to see all projects".to_owned()),
+        })?;
+        let sizes = self.measure_volumes(&cluster).await?;
+        project.usage.volume_size = Some(sizes.get(app).copied().unwrap_or(0));
+        Ok(project)
+    }
+
+    async fn set_role(
+        &self,
+        asker: &Asker,
+        app: &AppName,
+        name: &str,
+        role: Option<ProjectRole>,
+    ) -> Result<ProjectChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = match role {
+            Some(role) => format!("project grant {app} {name} {role}"),
+            None => format!("project revoke {app} {name}"),
+        };
+        let result = self.change_role(&cluster, app, name, role).await;
+        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        result
+    }
+
+    async fn set_limits(
+        &self,
+        asker: &Asker,
+        app: &AppName,
+        request: SetLimits,
+    ) -> Result<ProjectChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.change_limits(&cluster, app, request).await;
+        let new = result.as_ref().map(|changed| amounts(changed.project.limits));
+        let (what, new) = (format!("project limit {app}"), new.unwrap_or_default());
+        self.note(&asker.by(), Changed { what, new, ..Changed::default() }, &result).await;
+        result
+    }
+}
+
+impl<E: Engine> Agent<E> {
+    async fn change_role(
+        &self,
+        cluster: &Cluster<E>,
+        app: &AppName,
+        name: &str,
+        role: Option<ProjectRole>,
+    ) -> Result<ProjectChanged, ApiError> {
+        check_app(app)?;
+        check_name(name)?;
+        let (of, who) = (app.clone(), name.to_owned());
+        let check = move |core: &Core| check_role(core.state(), &of, &who, role);
+        let notes = cluster.core.look(check).await??;
+        let stored = self.write_role(cluster, app, name, role).await?;
+        let app = app.clone();
+        let project = cluster.core.look(move |core| one(core.state(), &app)).await?;
+        Ok(ProjectChanged { project, stored, notes })
+    }
+
+    async fn write_role(
+        &self,
+        cluster: &Cluster<E>,
+        app: &AppName,
+        name: &str,
+        role: Option<ProjectRole>,
+    ) -> Result<StoredChanged, ApiError> {
+        let key = ProjectEntry::role_name(app, name);
+        let (app, name) = (app.clone(), name.to_owned());
+        let entry =
+            role.map(|role| ProjectEntry::Role { app: app.clone(), name: name.clone(), role });
+        let differs = move |state: &State| roles_of(state, &name).get(&app).copied() != role;
+        self.write_stored(cluster, key, entry.as_ref(), differs).await
+    }
+
+    /// Revokes all roles of a name, so that nobody inherits them with the name.
+    pub(super) async fn revoke_roles(
+        &self,
+        cluster: &Cluster<E>,
+        name: &str,
+    ) -> Result<(), ApiError> {
+        for app in self.roles_of(name).await?.keys() {
+            self.write_role(cluster, app, name, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn change_limits(
+        &self,
+        cluster: &Cluster<E>,
+        app: &AppName,
+        request: SetLimits,
+    ) -> Result<ProjectChanged, ApiError> {
+        check_app(app)?;
+        let name = app.clone();
+        let before = cluster.core.look(move |core| one(core.state(), &name).limits).await?;
+        let mut limits = before;
+        for resource in ProjectResource::ALL {
+            let kept = before.get(resource).filter(|_| !request.remove.contains(&resource));
+            *limits.get_mut(resource) = request.set.get(resource).or(kept);
+        }
+        let entry = (!limits.is_empty()).then(|| ProjectEntry::Limits { app: app.clone(), limits });
+        let key = ProjectEntry::limits_name(app);
+        let stored =
+            self.write_stored(cluster, key, entry.as_ref(), move |_| limits != before).await?;
+        if request.set.volume_size.is_some() {
+            self.measure_volumes_or_warn(cluster).await;
+        }
+        let app = app.clone();
+        let look = move |core: &Core| {
+            let project = one(core.state(), &app);
+            let notes = limits::notes(core, &project);
+            ProjectChanged { project, stored, notes }
+        };
+        cluster.core.look(look).await
+    }
+}
+
+fn entries(state: &State) -> impl Iterator<Item = ProjectEntry> + use<> {
+    read_all(state, StoredKind::Project).into_values()
+}
+
+/// Returns the roles that were granted to a name.
+pub(super) fn roles_of(state: &State, wanted: &str) -> BTreeMap<AppName, ProjectRole> {
+    let roles = entries(state).filter_map(|entry| match entry {
+        ProjectEntry::Role { app, name, role } => (name == wanted).then_some((app, role)),
+        ProjectEntry::Limits { .. } | ProjectEntry::Volumes { .. } => None,
+    });
+    roles.collect()
+}
+
+fn is_deployed(state: &State, app: &AppName) -> bool {
+    state.winner(app).is_some_and(|revision| revision.intent == Intent::Run)
+}
+
+/// Returns a project without its members.
+fn view(state: &State, app: &AppName) -> ProjectView {
+    let quota = Quota::of(state, app).unwrap_or_default();
+    let volume_size = quota.volume_size.filter(|_| quota.limits.volume_size.is_some());
+    ProjectView {
+        app: app.clone(),
+        deployed: is_deployed(state, app),
+        members: BTreeMap::new(),
+        limits: quota.limits,
+        usage: ProjectAmounts { volume_size, ..limits::usage(state, app) },
+    }
+}
+
+/// Returns every project that has an app, a member or a limit.
+fn all(state: &State) -> BTreeMap<AppName, ProjectView> {
+    let deployed = state.apps().filter(|app| is_deployed(state, app));
+    let mut all: BTreeMap<_, _> = deployed.map(|app| (app.clone(), view(state, app))).collect();
+    for entry in entries(state) {
+        let (app, member) = match entry {
+            ProjectEntry::Role { app, name, role } => (app, Some((name, role))),
+            ProjectEntry::Limits { app, limits: _ } => (app, None),
+            ProjectEntry::Volumes { .. } => continue,
+        };
+        all.entry(app).or_insert_with_key(|app| view(state, app)).members.extend(member);
+    }
+    all
+}
+
+fn one(state: &State, app: &AppName) -> ProjectView {
+    all(state).remove(app).unwrap_or_else(|| view(state, app))
+}
+
+/// Formats limits for the audit log.
+fn amounts(limits: ProjectAmounts) -> String {
+    let all = ProjectResource::ALL.into_iter();
+    all.filter_map(|one| Some(one.amount(limits.get(one)?))).collect::<Vec<_>>().join(", ")
+}
+
+/// Rejects a name that Compose does not accept for a project.
+fn check_app(app: &AppName) -> Result<(), ApiError> {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let name = app.as_str();
+    if name.starts_with(is_plain) && name.chars().all(|c| is_plain(c) || matches!(c, '-' | '_')) {
+        return Ok(());
+    }
+    Err(ApiError::user(format!("invalid project name `{app}`"))
+        .hint("use lowercase letters, digits, `-` and `_`, starting with a letter or digit"))
+}
+
+/// Checks that a role can be granted or revoked. Returns what the user should know about it.
+fn check_role(
+    state: &State,
+    app: &AppName,
+    name: &str,
+    role: Option<ProjectRole>,
+) -> Result<Vec<Advice>, ApiError> {
+    let members = one(state, app).members;
+    let is_new = !members.contains_key(name);
+    if role.is_none() && is_new {
+        let otherwise = format!("run `muster project show {app}` to see its members");
+        return Err(ApiError {
+            kind: ErrorKind::NotFound,
+            message: format!("`{name}` has no role in project `{app}`"),
+            hint: Some(did_you_mean(name, members.keys().map(String::as_str), &otherwise)),
+        });
+    }
+    if role.is_none() {
+        return Ok(Vec::new());
+    }
+    if is_new && members.len() >= MEMBERS_MAX {
+        return Err(ApiError::user(format!("project `{app}` already has {MEMBERS_MAX} members"))
+            .hint("revoke a role with `muster project revoke`"));
+    }
+    let invite = format!("invite the person with `muster operator create {name} --role member`");
+    match state.operators().values().find(|(_, one)| one.name == name).map(|(_, one)| one.role) {
+        Some(Role::Member) => Ok(Vec::new()),
+        Some(role @ (Role::Viewer | Role::Operator)) => Err(ApiError::user(format!(
+            "`{name}` has the role `{role}` in the whole cluster; only members have roles in \
+             projects"
+        ))
+        .hint(format!("run `muster operator rm {name}`, then {invite}"))),
+        None => {
+            let message = format!("no member `{name}` has accepted an invitation yet");
+            Ok(vec![Advice { message, hint: Some(invite) }])
+        }
+    }
+}

@@ -241,6 +241,8 @@ pub(super) fn start<E: Engine>(
     let forwarding = log_sinks::forward::run(Arc::clone(&cluster), agent.config.data_dir.clone());
     supervisor.spawn_until_stop("log sinks", forwarding);
     supervisor.spawn("trends", sampler::run(Arc::clone(&cluster), agent.config.data_dir.clone()));
+    let measuring = super::projects::volumes::run(agent.clone(), Arc::clone(&cluster));
+    supervisor.spawn_until_stop("volume sizes", measuring);
     git_deploys::start(agent, &cluster);
     dashboard::start(agent, &cluster);
     if cluster.identity.is_restored() {

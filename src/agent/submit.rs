@@ -237,7 +237,8 @@ impl<E: Engine> Agent<E> {
         Ok((stored, live))
     }
 
-    /// Returns why a revision cannot run: unavailable ports or images, or hosts with an older version.
+    /// Returns why a revision cannot run: limits of the project, unavailable ports or images, or hosts with an older
+    /// version.
     pub(super) async fn refusals(
         &self,
         cluster: &Cluster<E>,
@@ -247,7 +248,8 @@ impl<E: Engine> Agent<E> {
             return Ok(Vec::new());
         }
         let asked = revision.clone();
-        let (ports, fixed, images) = tokio::try_join!(
+        let (limits, ports, fixed, images) = tokio::try_join!(
+            self.limits_refused(cluster, revision),
             self.ports_refused(cluster, revision),
             cluster.core.look(move |core| {
                 let old = templates::refused(&core.view(), &asked);
@@ -255,7 +257,7 @@ impl<E: Engine> Agent<E> {
             }),
             self.images_refused(cluster, revision),
         )?;
-        Ok([ports, fixed, images].concat())
+        Ok([limits, ports, fixed, images].concat())
     }
 }
 

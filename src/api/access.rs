@@ -1,14 +1,16 @@
 //! Authorization: one table of routes and one check, for every listener. A route must declare the access that it
 //! requires.
 
-use axum::extract::{Request, State};
+use axum::RequestExt;
+use axum::extract::{RawPathParams, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 
+use super::permissions::{Me, forbidden, read_only};
 use super::shared::Shared;
-use super::{ApiError, ErrorKind};
-use crate::model::Role;
+use super::{ApiError, Backend, ErrorKind};
+use crate::model::{AppName, ProjectRole, Role};
 use crate::swarm::{By, Caller};
 
 /// The client of a request.
@@ -30,15 +32,65 @@ impl Asker {
             }
         }
     }
+
+    /// Checks that the client uses the socket.
+    ///
+    /// # Errors
+    ///
+    /// `Forbidden` for remote operators.
+    pub fn require_local(&self) -> Result<(), ApiError> {
+        match self {
+            Self::Local => Ok(()),
+            Self::Operator(_) => {
+                Err(forbidden("this request is only available on the host itself")
+                    .hint("run the command there, or pass the agent's socket with `--socket`"))
+            }
+        }
+    }
+
+    /// Returns the name of the client if it has the role `member`.
+    pub fn member(&self) -> Option<&str> {
+        match self {
+            Self::Operator(caller) if caller.role == Role::Member => Some(&caller.name),
+            Self::Local | Self::Operator(_) => None,
+        }
+    }
+
+    /// Returns the client with its current roles.
+    ///
+    /// # Errors
+    ///
+    /// If the roles of a member cannot be read.
+    pub async fn me(&self, backend: &dyn Backend) -> Result<Me, ApiError> {
+        let (name, role) = match self {
+            Self::Local => ("local", Role::Operator),
+            Self::Operator(caller) => (caller.name.as_str(), caller.role),
+        };
+        let projects = match self.member() {
+            Some(name) => backend.roles_of(name).await?,
+            None => <_>::default(),
+        };
+        Ok(Me { name: name.to_owned(), role, projects })
+    }
 }
 
-/// Access that a route requires.
+/// Access that a route requires. Members are refused unless the variant mentions them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Any role: the request changes nothing.
+    /// The roles `viewer` and `operator`, or the socket: the request changes nothing.
     Look,
     /// The role `operator`, or the socket.
     Change,
+    /// Like `Look`, and viewers of the project `{app}` in the path.
+    LookApp,
+    /// Like `Change`, and deployers of the project `{app}` in the path.
+    ChangeApp,
+    /// Like `Change`, and admins of the project `{app}` in the path.
+    ManageApp,
+    /// Everybody. The handler uses [`Me`] to filter its response, or to check the app that the request names.
+    Any,
+    /// Like `Change`, and members. The handler uses [`Me`] to check the app that the request names.
+    ChangeNamed,
     /// A certificate with any role: the request concerns the operator itself.
     Own,
     /// The socket: the request concerns this host itself.
@@ -46,37 +98,37 @@ pub enum Access {
 }
 
 impl Access {
+    /// Checks a client with its roles. `app` is the project in the path.
+    ///
     /// # Errors
     ///
-    /// Returns an error if `asker` has insufficient access.
-    pub fn judge(self, asker: &Asker) -> Result<(), ApiError> {
-        match (self, asker) {
-            (Self::Look, _) | (Self::Change | Self::Here, Asker::Local) => Ok(()),
-            (Self::Own, Asker::Operator(_)) => Ok(()),
-            (Self::Own, Asker::Local) => Err(forbidden(
-                "a connection through a host's socket has no certificate to renew".to_owned(),
-            )),
-            (Self::Change, Asker::Operator(caller)) => match caller.role {
-                Role::Operator => Ok(()),
-                Role::Viewer => Err(forbidden(format!(
-                    "permission denied: `{}` has the role `{}`, which may not change anything",
-                    caller.name, caller.role
-                ))
-                .hint(
-                    "ask for an invitation with the role `operator`: `muster operator create NAME \
-                     --role operator`",
-                )),
-            },
-            (Self::Here, Asker::Operator(_)) => {
-                Err(forbidden("this request is only available on the host itself".to_owned())
-                    .hint("run the command there, or pass the agent's socket with `--socket`"))
+    /// Returns an error if the client has insufficient access.
+    pub fn judge(self, asker: &Asker, me: &Me, app: Option<&AppName>) -> Result<(), ApiError> {
+        let in_project = |role| match app {
+            Some(app) => me.require(app, role),
+            None => Err(ApiError::user("the path has no valid name of an app")),
+        };
+        match (self, me.role) {
+            (Self::Own, _) if *asker == Asker::Local => {
+                Err(forbidden("a connection through a host's socket has no certificate to renew"))
             }
+            (Self::Here, _) => asker.require_local(),
+            (Self::Any | Self::Own, _)
+            | (Self::Look, Role::Viewer | Role::Operator)
+            | (Self::Change, Role::Operator)
+            | (Self::ChangeNamed, Role::Member | Role::Operator) => Ok(()),
+            (Self::Change | Self::ChangeNamed, Role::Viewer) => Err(read_only(&me.name)),
+            (Self::Look | Self::Change, Role::Member) => Err(forbidden(format!(
+                "permission denied: `{}` has the role `member`, and this request concerns the \
+                 whole cluster",
+                me.name
+            ))
+            .hint("ask an operator; `muster project ls` shows the projects that you can use")),
+            (Self::LookApp, _) => in_project(ProjectRole::Viewer),
+            (Self::ChangeApp, _) => in_project(ProjectRole::Deployer),
+            (Self::ManageApp, _) => in_project(ProjectRole::Admin),
         }
     }
-}
-
-fn forbidden(message: String) -> ApiError {
-    ApiError { kind: ErrorKind::Forbidden, message, hint: None }
 }
 
 /// A route and its requirements.
@@ -105,20 +157,36 @@ struct Guard {
     path: &'static str,
 }
 
-async fn guarded(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+async fn guarded(State(guard): State<Guard>, mut request: Request, next: Next) -> Response {
     let Guard { shared, access, path } = guard;
     // Without a client, nobody can be authorized. This is a bug in the listener.
     let Some(asker) = request.extensions().get::<Asker>().cloned() else {
         return ApiError::cluster("bug: the request has no client").into_response();
     };
-    match access.judge(&asker) {
-        Ok(()) => next.run(request).await,
-        Err(error) => {
-            let what = path.trim_start_matches("/v1/");
-            shared.backend.note_refused(&asker, what, &error).await;
-            error.into_response()
-        }
+    let me = match asker.me(&*shared.backend).await {
+        Ok(me) => me,
+        Err(error) => return error.into_response(),
+    };
+    // Decoded in the same way as for the handler.
+    let parameters = request.extract_parts::<RawPathParams>().await.ok();
+    let mut parameters = parameters.iter().flatten();
+    let app = parameters.find(|(key, _)| *key == "app").map(|(_, app)| AppName::new(app));
+    let what = path.trim_start_matches("/v1/");
+    if let Err(error) = access.judge(&asker, &me, app.as_ref()) {
+        shared.backend.note_refused(&asker, what, &error).await;
+        return error.into_response();
     }
+    let is_member = me.is_member();
+    request.extensions_mut().insert(me);
+    let response = next.run(request).await;
+    // Only the handler can check an app that is named in the body.
+    if let Some(error) = response.extensions().get::<ApiError>().cloned()
+        && is_member
+        && error.kind == ErrorKind::Forbidden
+    {
+        shared.backend.note_refused(&asker, what, &error).await;
+    }
+    response
 }
 
 #[cfg(test)]

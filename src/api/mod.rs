@@ -5,7 +5,7 @@
 //!
 //! Reading order: the types; the format of streams ([`wire`]) and how they resume after a disconnect (`follow`);
 //! terminals and file copies ([`console`]); forwarded connections ([`tunnel`]); image builds ([`builds`]); permissions
-//! ([`access`], `secrets`); the [`router`]; the [`server`] for the socket and QUIC; [`scrape`] for Prometheus; the
+//! ([`access`], `permissions`, `secrets`); the [`router`]; the [`server`] for the socket and QUIC; [`scrape`] for Prometheus; the
 //! [`client`] for the command line. [`fake`] replaces an agent in tests.
 
 pub mod access;
@@ -29,6 +29,7 @@ mod log_sinks;
 mod networks;
 mod operate;
 mod paths;
+mod permissions;
 mod projects;
 mod secrets;
 mod shared;
@@ -49,6 +50,7 @@ pub use log_sinks::*;
 pub use networks::*;
 pub use operate::*;
 pub use paths::*;
+pub use permissions::{Me, forbidden};
 pub use projects::*;
 pub use stats::*;
 pub use trends::*;

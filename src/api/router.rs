@@ -33,7 +33,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::access::{Access, Asker, Route};
-use super::shared::{Asker_, Shared, Shared_};
+use super::shared::{Asker_, Me_, Shared, Shared_};
 use super::wire::{STOPPING, encode_item};
 use super::{ApiError, Backend, ErrorKind, PlanQuery, RemoveRequest, Told, secrets};
 use crate::docker::BoxStream;
@@ -202,9 +202,7 @@ async fn renew(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> 
     with_body(body, async |request| match &asker {
         Asker::Operator(caller) => shared.backend.renew(caller, request).await,
         // The access check has already rejected it.
-        Asker::Local => {
-            Access::Own.judge(&asker).and(Err(ApiError::cluster("bug: the request has no client")))
-        }
+        Asker::Local => Err(ApiError::cluster("bug: the request has no client")),
     })
     .await
 }
@@ -449,6 +447,7 @@ impl IntoResponse for ApiError {
             ErrorKind::NotInCluster => StatusCode::PRECONDITION_FAILED,
             ErrorKind::Cluster => StatusCode::SERVICE_UNAVAILABLE,
         };
-        (status, axum::Json(self)).into_response()
+        // The extension lets the access check record refusals by handlers.
+        (status, Extension(self.clone()), axum::Json(self)).into_response()
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn put_back(
 
 /// Returns true if secrets are hidden from `asker`.
 pub(super) fn are_hidden_from(asker: &Asker) -> bool {
-    matches!(asker, Asker::Operator(caller) if caller.role == Role::Viewer)
+    matches!(asker, Asker::Operator(caller) if caller.role != Role::Operator)
 }
 
 fn secrets(revision: &mut Revision) -> impl Iterator<Item = &mut FileSpec> {

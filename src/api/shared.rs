@@ -6,8 +6,8 @@ use axum::Extension;
 use axum::extract::State;
 use tokio_util::sync::CancellationToken;
 
-use super::Backend;
 use super::access::Asker;
+use super::{Backend, Me};
 
 /// State shared by all handlers.
 #[derive(Clone)]
@@ -18,3 +18,4 @@ pub(super) struct Shared {
 
 pub(super) type Shared_ = State<Shared>;
 pub(super) type Asker_ = Extension<Asker>;
+pub(super) type Me_ = Extension<Me>;

@@ -46,6 +46,8 @@ enum RoleArg {
     Operator,
     /// Can read everything except secrets
     Viewer,
+    /// Only has the roles that `muster project grant` gives to the name
+    Member,
 }
 
 impl From<RoleArg> for Role {
@@ -53,6 +55,7 @@ impl From<RoleArg> for Role {
         match role {
             RoleArg::Operator => Self::Operator,
             RoleArg::Viewer => Self::Viewer,
+            RoleArg::Member => Self::Member,
         }
     }
 }
@@ -91,6 +94,7 @@ async fn create(
         match token.role {
             Role::Operator => "an operator",
             Role::Viewer => "a viewer",
+            Role::Member => "a member",
         }
     ));
     Ok(Outcome::Done)

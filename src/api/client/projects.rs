@@ -1,1 +1,73 @@
-//! Members and limits of projects.
+//! Roles and limits of projects.
+
+use super::{Client, ClientError, WORK};
+use crate::api::{GrantRole, Me, Named, ProjectChanged, ProjectView, SetLimits};
+use crate::model::AppName;
+
+impl Client {
+    /// Returns the name and the roles of this client.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn me(&self) -> Result<Me, ClientError> {
+        self.get("/v1/me", WORK).await
+    }
+
+    /// [`crate::api::Projects::projects`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn projects(&self) -> Result<Vec<ProjectView>, ClientError> {
+        self.get("/v1/projects", WORK).await
+    }
+
+    /// [`crate::api::Projects::project`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn project(&self, app: &AppName) -> Result<ProjectView, ClientError> {
+        self.get(&format!("/v1/projects/{app}"), WORK).await
+    }
+
+    /// Grants a role with [`crate::api::Projects::set_role`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn grant_role(
+        &self,
+        app: &AppName,
+        request: &GrantRole,
+    ) -> Result<ProjectChanged, ClientError> {
+        self.post(&format!("/v1/projects/{app}/grant"), request, WORK).await
+    }
+
+    /// Revokes a role with [`crate::api::Projects::set_role`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn revoke_role(
+        &self,
+        app: &AppName,
+        request: &Named,
+    ) -> Result<ProjectChanged, ClientError> {
+        self.post(&format!("/v1/projects/{app}/revoke"), request, WORK).await
+    }
+
+    /// [`crate::api::Projects::set_limits`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn set_limits(
+        &self,
+        app: &AppName,
+        request: &SetLimits,
+    ) -> Result<ProjectChanged, ClientError> {
+        self.post(&format!("/v1/projects/{app}/limits"), request, WORK).await
+    }
+}

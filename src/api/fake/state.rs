@@ -11,7 +11,9 @@ use crate::api::{
 };
 use crate::docker::fake::FakeTree;
 use crate::docker::{Answer, BuildImage};
-use crate::model::{AppName, ComposeContainer, SealedRevision, ServiceName, StoredName};
+use crate::model::{
+    AppName, ComposeContainer, ProjectRole, SealedRevision, ServiceName, StoredName,
+};
 
 /// State of the fake backend, which tests can read and change.
 #[derive(Debug, Default)]
@@ -74,6 +76,8 @@ pub struct FakeState {
     pub rotations: u64,
     /// Operators, oldest first.
     pub operators: Vec<OperatorView>,
+    /// Roles of every member in projects.
+    pub roles: BTreeMap<AppName, ProjectRole>,
     /// The restore request that created the cluster.
     pub restored: Option<RestoreRequest>,
     /// Settings of the provider.

@@ -1,7 +1,65 @@
-//! Members and limits of projects.
+//! Roles and limits of projects.
 
-use super::Route;
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::routing::{get, post};
+
+use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
+use crate::api::{GrantRole, Named};
+use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
-    Vec::new()
+    let route = |access, path, handler| Route { path, access, handler };
+    vec![
+        route(Access::Any, "/v1/me", get(async |Extension(me): Me_| json(Ok(me)))),
+        route(Access::Any, "/v1/projects", get(all)),
+        route(Access::LookApp, "/v1/projects/{app}", get(one)),
+        route(Access::ManageApp, "/v1/projects/{app}/grant", post(grant)),
+        route(Access::ManageApp, "/v1/projects/{app}/revoke", post(revoke)),
+        route(Access::Change, "/v1/projects/{app}/limits", post(limit)),
+    ]
+}
+
+async fn all(State(shared): Shared_, Extension(me): Me_) -> Response {
+    json(shared.backend.projects().await.map(|mut all| {
+        all.retain(|project| me.sees(&project.app));
+        all
+    }))
+}
+
+async fn one(State(shared): Shared_, Path(app): Path<AppName>) -> Response {
+    json(shared.backend.project(&app).await)
+}
+
+async fn grant(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Path(app): Path<AppName>,
+    body: Body,
+) -> Response {
+    with_body(body, async |GrantRole { name, role }| {
+        shared.backend.set_role(&asker, &app, &name, Some(role)).await
+    })
+    .await
+}
+
+async fn revoke(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Path(app): Path<AppName>,
+    body: Body,
+) -> Response {
+    with_body(body, async |Named { name }| shared.backend.set_role(&asker, &app, &name, None).await)
+        .await
+}
+
+async fn limit(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Path(app): Path<AppName>,
+    body: Body,
+) -> Response {
+    with_body(body, async |request| shared.backend.set_limits(&asker, &app, request).await).await
 }

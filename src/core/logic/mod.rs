@@ -8,7 +8,8 @@
 //!   fetch them in small messages; [`unwritten`] withholds what is not on disk; [`quarantine`] ignores data that makes
 //!   the core panic; [`backup`] saves and restores the state.
 //! - Decisions of an app's coordinator ([`coordinator`]): [`plan`], with [`targets`], [`schedule`] and [`cron`];
-//!   [`autoscale`]; [`drain`] for hosts that are emptied; [`host_autoscaler`] for adding and removing hosts.
+//!   [`autoscale`]; [`quota`] for the limits of projects; [`drain`] for hosts that are emptied; [`host_autoscaler`] for
+//!   adding and removing hosts.
 //! - Decisions for this host: [`host`] (with [`health`], [`restart`] and [`room`]); [`cleanup`] for old images;
 //!   [`adoption`] for projects of Docker Compose.
 //! - Results for packets and DNS: [`endpoints`] and [`names`]. [`certificates`] is about those of web addresses.
@@ -42,6 +43,7 @@ mod groups;
 pub mod host_autoscaler;
 pub mod locate;
 pub mod plan;
+pub mod quota;
 pub mod schedule;
 pub mod targets;
 

@@ -9,6 +9,7 @@
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`depends`]) and one-time init
 //!   containers ([`first`]). [`brake`] slows this down after a mass failure. [`volume_affinity`] keeps replicas
 //!   with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose network they share.
+//! - Projects: [`limits`] lets replicas wait that would exceed them.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
 //! - Failed hosts with data: [`takeover`] continues with standby copies.
 //! - Others: [`gang`] scheduling, [`runs`] of jobs, service [`addresses`], and [`rebalance`], which moves running
@@ -21,6 +22,7 @@ mod fill;
 mod first;
 pub mod gang;
 mod keep;
+mod limits;
 mod moves;
 mod place;
 mod pods;
@@ -39,6 +41,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::brake::starts_left;
+use self::limits::Ledger;
 use self::moves::forget_given_up;
 use self::rollout_health::{Judged, judge};
 use super::autoscale;
@@ -94,6 +97,7 @@ pub fn decide(
             planner.keep();
             planner.keep_gangs();
             planner.wind_down();
+            planner.open_ledger(&sizes);
             planner.pin_volumes();
             planner.update();
             planner.fill();
@@ -264,6 +268,8 @@ struct Planner<'a> {
     /// Plans of other coordinators that the previous one did not know: made during a partition.
     rivals: Vec<&'a Plan>,
     load: Load,
+    /// Usage of the project's limits; `None` if it has none.
+    ledger: Option<Ledger>,
     /// The highest generation of each replica in any plan or on any host.
     highest: BTreeMap<&'a ReplicaId, Generation>,
     assignments: BTreeMap<ReplicaId, Assignment>,
@@ -320,6 +326,7 @@ impl<'a> Planner<'a> {
             previous: None,
             rivals: Vec::new(),
             load,
+            ledger: None,
             highest: BTreeMap::new(),
             assignments: BTreeMap::new(),
             stale: BTreeSet::new(),

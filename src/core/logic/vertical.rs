@@ -104,6 +104,11 @@ impl Sizer {
         self.began
     }
 
+    /// Returns the current limits of a replica.
+    pub fn given(&self) -> Size {
+        self.size.or(self.began)
+    }
+
     /// Returns the state to store in the plan.
     pub fn sizing(&self, now: Moment) -> Sizing {
         Sizing {
@@ -143,7 +148,7 @@ impl Sizer {
             }
         };
         self.hold = None;
-        let given = self.size.or(self.began);
+        let given = self.given();
         let window = vertical.window();
         let one = |need, grain, given, bounds: Option<Bounds>, less: &mut Option<Less>| {
             let aim = aim(need, grain, given, bounds?);
@@ -171,7 +176,7 @@ impl Sizer {
     }
 
     fn change(&mut self, to: Size, reason: String, (moment, at): Now) {
-        let from = self.size.or(self.began);
+        let from = self.given();
         (self.size, self.changed) = (to, moment);
         (self.less_cpu, self.less_memory) = (None, None);
         self.decisions.push(SizeDecision { at, from, to: to.or(self.began), reason });
@@ -189,6 +194,16 @@ impl Need {
             amount(self.recommended)
         )
     }
+}
+
+/// Returns true if `narrowed` has a lower maximum than `vertical`, and leaves no room for a step up from `given`.
+pub fn is_capped(vertical: &Vertical, narrowed: &Vertical, given: Size) -> bool {
+    let one = |own: Option<Bounds>, narrowed: Option<Bounds>, given: Option<u64>| {
+        let both = narrowed.filter(|_| narrowed != own).zip(given);
+        both.is_some_and(|(narrowed, given)| !is_other(given, narrowed.max))
+    };
+    one(vertical.cpu_millis, narrowed.cpu_millis, given.cpu_millis)
+        || one(vertical.memory, narrowed.memory, given.memory)
 }
 
 /// Returns the target amount within the bounds. Treats NaN as 0, and limits large values.

@@ -10,6 +10,8 @@ use super::WallSeconds;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
+    /// Only has the [roles in projects](super::ProjectRole) that were granted to its name.
+    Member,
     /// May read everything except for secrets.
     Viewer,
     /// May change everything.
@@ -18,11 +20,12 @@ pub enum Role {
 
 impl Role {
     /// All roles.
-    pub const ALL: [Self; 2] = [Self::Viewer, Self::Operator];
+    pub const ALL: [Self; 3] = [Self::Member, Self::Viewer, Self::Operator];
 
-    /// Returns the name, which certificates also contain.
+    /// Returns the name for users.
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Member => "member",
             Self::Viewer => "viewer",
             Self::Operator => "operator",
         }

@@ -234,12 +234,16 @@ pub enum Waiting {
         /// The host's name, or its id if the name is unknown.
         host: String,
     },
-    /// A dependency is not ready.
+    /// A dependency is not ready, or the project is at a limit. The latter has no variant of its own, because older
+    /// agents could not read a plan that contains one.
     Dependency {
         /// The dependency.
         service: ServiceName,
         /// Describes the condition.
         until: String,
+        /// Whether `service` is its own, and would exceed a limit of the project.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        over_limit: bool,
     },
     /// It should move to another host, but failed to start there.
     DidNotComeUp {
@@ -294,8 +298,8 @@ impl Waiting {
             | Self::Gang { .. }
             | Self::GangTimedOut { .. }
             | Self::GangFailed { .. } => true,
-            Self::Dependency { .. }
-            | Self::DidNotComeUp { .. }
+            Self::Dependency { over_limit, .. } => *over_limit,
+            Self::DidNotComeUp { .. }
             | Self::RollingUpdate
             | Self::Run { .. }
             | Self::GangLeaves
@@ -335,7 +339,9 @@ impl fmt::Display for Waiting {
             Self::DataOnDeadHost { data, host } => {
                 write!(f, "`{data}` is on `{host}`, which does not respond")
             }
-            Self::Dependency { service, until } => write!(f, "waiting until `{service}` {until}"),
+            Self::Dependency { service, until, over_limit: _ } => {
+                write!(f, "waiting until `{service}` {until}")
+            }
             Self::DidNotComeUp { host, reason } => {
                 write!(f, "not moved yet: on `{host}`, it {reason}")
             }

@@ -42,7 +42,7 @@ pub enum StoredKind {
     Alert,
     /// A [`LogSink`](super::LogSink). Only agents can read it.
     Sink,
-    /// The members and limits of a project, named after its app. Only agents can read it.
+    /// A [`ProjectEntry`](super::ProjectEntry). Only agents can read it.
     Project,
     /// The Git branch that an app follows, named after the app. Only agents can read it.
     Git,

@@ -93,8 +93,9 @@ fn labels(container: &CreateContainer) -> HashMap<String, String> {
     let step = container.step.map(|step| (label::STEP, step.to_string()));
     // Init containers have no pre-stop hook: they exit on their own or are no longer needed.
     let farewell = Farewell::of(&container.spec).filter(|_| container.step.is_none());
-    let farewell = farewell
-        .and_then(|farewell| Some((label::FAREWELL, serde_json::to_string(&farewell).ok()?)));
+    // Always set: containers inherit the labels of their image, which could otherwise add a privileged hook.
+    let farewell = farewell.unwrap_or(Farewell { hooks: Vec::new(), limit_ms: 0 });
+    let farewell = serde_json::to_string(&farewell).ok().map(|text| (label::FAREWELL, text));
     let given = container.spec.labels.iter().map(|(key, value)| (key.clone(), value.clone()));
     let own = own.into_iter().chain(devices).chain(step).chain(farewell);
     given.chain(own.map(|(key, value)| (key.to_owned(), value))).collect()

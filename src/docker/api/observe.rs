@@ -131,8 +131,8 @@ fn step(labels: &HashMap<String, String>) -> Result<Option<u32>, String> {
 
 /// Returns the pre-stop hooks. An invalid value is treated like a missing one.
 fn farewell(text: &str) -> Option<Farewell> {
-    match serde_json::from_str(text) {
-        Ok(farewell) => Some(farewell),
+    match serde_json::from_str::<Farewell>(text) {
+        Ok(farewell) => (!farewell.hooks.is_empty()).then_some(farewell),
         Err(error) => {
             tracing::warn!(%error, "cannot parse the label `{}`", label::FAREWELL);
             None

@@ -45,6 +45,7 @@ fn a_bare_spec_sets_only_what_muster_decides() {
         "Labels": {
             "muster.app": "shop", "muster.service": "web", "muster.replica": "2",
             "muster.generation": "7", "muster.revision": "rev", "muster.spec": "hash",
+            "muster.pre_stop": r#"{"hooks":[],"limit_ms":0}"#,
             "muster.cluster": "c1",
         },
         "HostConfig": {

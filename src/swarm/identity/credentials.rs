@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authority::{PublicKey, Subject};
 use super::{HostKey, Identity, IdentityError, read_key};
+use crate::subject::unit_of;
 use crate::tls::{self, Bearer, Standing};
 use muster_core::model::{HostId, Role, WallSeconds};
 
@@ -42,7 +43,7 @@ impl Identity {
         now: WallSeconds,
     ) -> Result<Grant, IdentityError> {
         let cluster = self.cluster();
-        let subject = Subject { cluster, role: role.as_str(), name: Some(name), life: LIFE };
+        let subject = Subject { cluster, role: unit_of(role), name: Some(name), life: LIFE };
         let authority = &self.inner.authority;
         let certificate = authority.sign(&PublicKey(public_key), &subject, now)?;
         Ok(Grant {

@@ -6,7 +6,7 @@ use rustls::{CertificateError, Error};
 use x509_parser::oid_registry::Oid;
 use x509_parser::x509::AttributeTypeAndValue;
 
-use crate::subject::{NAME, ROLE_MEMBER, host_of_key};
+use crate::subject::{NAME, ROLE_MEMBER, host_of_key, unit_of};
 use muster_core::model::{HostId, Role};
 
 /// The holder of a certificate.
@@ -64,7 +64,7 @@ pub(crate) fn bearer_of(
         Some(ROLE_MEMBER) => Some(Standing::Member),
         Some(word) => {
             let name = Oid::from(NAME).ok().and_then(|oid| one(subject.iter_by_oid(&oid)));
-            let role = Role::ALL.into_iter().find(|role| role.as_str() == word);
+            let role = Role::ALL.into_iter().find(|role| unit_of(*role) == word);
             let operator = role.zip(name);
             operator.map(|(role, name)| Standing::Operator { role, name: name.to_owned() })
         }

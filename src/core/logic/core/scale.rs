@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 
 use super::{Core, Effect, Now};
 use crate::logic::autoscale::{Basis, Scaler, is_awaited, readings, scaler, serving, with_rules};
-use crate::logic::vertical::{Sizer, needs, with_sizes};
+use crate::logic::quota::{self, Cost, Quota};
+use crate::logic::vertical::{Sizer, is_capped, needs, with_sizes};
 use crate::logic::view::ClusterView;
 use crate::model::{
     AppName, Autoscale, Fact, HostId, Intent, Measured, Moment, Plan, RecordKey, Revision, Scaling,
     ServiceName, Size, Sizing,
 };
+
+/// Why vertical scaling does not raise a size.
+const AT_LIMIT: &str = "the limits of the project leave no room to grow";
 
 /// State of the coordinator between decisions.
 #[derive(Debug, Clone, Default)]
@@ -118,6 +122,9 @@ impl Scalers {
         self.sizers.retain(|(of, service), _| is_there(of, service));
         let both = (now.moment, now.wall);
         let mut sizes = BTreeMap::new();
+        let mut limited = previous.and_then(|plan| {
+            Some((Quota::of(view.state, app)?, quota::used(view.state, plan), plan))
+        });
         for (service, vertical, deployment) in with_sizes(revision) {
             let began = Size::of(&deployment.container.resources);
             let before = previous.and_then(|plan| plan.sizes.get(service));
@@ -127,12 +134,26 @@ impl Scalers {
             if sizer.began() != began {
                 *sizer = resumed();
             }
-            sizer.heed(vertical, both);
+            let given = sizer.given();
+            let narrowed = limited.map_or(*vertical, |(quota, used, plan)| {
+                quota.narrow(used, *vertical, given, quota::assigned(plan, service))
+            });
+            sizer.heed(&narrowed, both);
             if sizer.next() <= now.moment {
-                sizer.decide(vertical, needs(view, app, service), both);
+                sizer.decide(&narrowed, needs(view, app, service), both);
+            }
+            if let Some((_, used, plan)) = &mut limited {
+                // The next service only gets what this one has left.
+                let [before, after] = [given, sizer.given()].map(|size| Cost::of(deployment, size));
+                let growth = after.with(before, u64::saturating_sub);
+                *used = [*used, growth.times(quota::assigned(plan, service))].into_iter().sum();
             }
             *again = Some(again.map_or(sizer.next(), |again| again.min(sizer.next())));
-            sizes.insert(service.clone(), sizer.sizing(now.moment));
+            let mut sizing = sizer.sizing(now.moment);
+            if is_capped(vertical, &narrowed, sizer.given()) {
+                sizing.hold.get_or_insert_with(|| AT_LIMIT.to_owned());
+            }
+            sizes.insert(service.clone(), sizing);
         }
         sizes
     }

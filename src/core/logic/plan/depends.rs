@@ -21,7 +21,11 @@ impl<'a> Planner<'a> {
                 return None;
             }
             let (met, until) = self.is_met(service, *dependency, pod);
-            (!met).then(|| Waiting::Dependency { service: service.clone(), until })
+            (!met).then(|| Waiting::Dependency {
+                service: service.clone(),
+                until,
+                over_limit: false,
+            })
         })
     }
 
@@ -118,7 +122,7 @@ impl<'a> Planner<'a> {
             deployment.depends_on.iter().filter(|(_, dependency)| dependency.restart);
         let (service, _) = followed.find(|(service, _)| self.is_updating(service))?;
         let until = "has been updated".to_owned();
-        Some(Waiting::Dependency { service: service.clone(), until })
+        Some(Waiting::Dependency { service: service.clone(), until, over_limit: false })
     }
 
     /// Marks the replicas of a service that were started with another spec of such a dependency.

@@ -93,7 +93,9 @@ impl<'a> Planner<'a> {
                 indices = index..;
                 continue;
             }
-            if let Some(waiting) = self.unmet(&deployment.depends_on, None) {
+            let unmet = self.unmet(&deployment.depends_on, None);
+            let over_limit = || self.over_limit(std::slice::from_ref(&replica), target);
+            if let Some(waiting) = unmet.or_else(over_limit) {
                 self.waiting.insert(replica.to_string(), waiting);
                 return;
             }

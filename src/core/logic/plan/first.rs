@@ -19,7 +19,7 @@ pub(super) enum FirstSteps {
 /// Returns why a replica is not placed while another one runs the init containers.
 pub(super) fn waiting(service: &ServiceName) -> Waiting {
     let until = "has completed its one-time `pre_start` steps".to_owned();
-    Waiting::Dependency { service: service.clone(), until }
+    Waiting::Dependency { service: service.clone(), until, over_limit: false }
 }
 
 impl Planner<'_> {

@@ -200,7 +200,8 @@ impl Planner<'_> {
             }
             GangStage::Waiting | GangStage::TimedOut => {}
         }
-        if let Some(waiting) = self.unmet(&target.deployment.depends_on, None) {
+        let unmet = self.unmet(&target.deployment.depends_on, None);
+        if let Some(waiting) = unmet.or_else(|| self.over_limit(&replicas, target)) {
             return self.all_wait(&replicas, &waiting);
         }
         let mut statuses = self.view.statuses();
@@ -257,7 +258,7 @@ impl Planner<'_> {
         replicas: &[ReplicaId],
         target: &Target<'_>,
     ) -> Result<(), (u32, BTreeMap<Filter, u32>)> {
-        let (load, pins) = (self.load.clone(), self.pins.clone());
+        let (load, pins, ledger) = (self.load.clone(), self.pins.clone(), self.ledger.clone());
         for (placed, replica) in replicas.iter().enumerate() {
             if self.assign(replica, target, None) {
                 continue;
@@ -269,7 +270,7 @@ impl Planner<'_> {
             for placed in &replicas[..placed] {
                 self.assignments.remove(placed);
             }
-            (self.load, self.pins) = (load, pins);
+            (self.load, self.pins, self.ledger) = (load, pins, ledger);
             // The cached ranking includes the load that was just reverted.
             self.ranking = None;
             return Err((placed as u32, rejected));

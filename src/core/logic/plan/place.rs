@@ -22,6 +22,10 @@ impl<'a> Planner<'a> {
             self.waiting.insert(replica.to_string(), first::waiting(&replica.service));
             return false;
         }
+        if let Some(waiting) = self.over_limit(std::slice::from_ref(replica), target) {
+            self.waiting.insert(replica.to_string(), waiting);
+            return false;
+        }
         let mut pins = match (deployment.replicas, current) {
             // A replica of a global service is replaced on the same host, with its data there.
             (Replicas::Global, Some(host)) => vec![(String::new(), host.clone())],
@@ -108,6 +112,9 @@ impl<'a> Planner<'a> {
     /// Assigns a replica to a suitable host.
     pub(super) fn put(&mut self, replica: &ReplicaId, target: &Target<'_>, host: HostId) {
         self.n_placed += 1;
+        if let Some(ledger) = &mut self.ledger {
+            ledger.count(replica, target);
+        }
         let deployment = &*target.deployment;
         let view = self.view.hosts.get(&host);
         let devices = view.and_then(|view| self.load.grant(&host, deployment, view));

@@ -38,7 +38,7 @@ fn what_follows_another_service_is_replaced_after_it_and_once() {
     cluster.submit(followed(3, "db:3", "web:3"));
     let plan = cluster.plan().unwrap();
     let until = "has been updated".to_owned();
-    let waiting = Waiting::Dependency { service: "db".into(), until };
+    let waiting = Waiting::Dependency { service: "db".into(), until, over_limit: false };
     assert_eq!(plan.waiting.get("shop/web/1"), Some(&waiting), "{:?}", plan.waiting);
     let last = cluster.settle();
     assert_eq!((generations(&last, "db"), generations(&last, "web")), (vec![3, 3], vec![3, 3]));

@@ -1,0 +1,80 @@
+//! What a client may do in each project. [`access`](super::access) looks this up for every request, so a change of a
+//! role applies to the next one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApiError, ErrorKind};
+use crate::model::{AppName, ProjectRole, Role};
+
+/// A client with its roles. Handlers get it as an extension of the request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Me {
+    /// Name of the person; `local` for a user of the socket.
+    pub name: String,
+    /// Role in the cluster; `operator` for a user of the socket.
+    pub role: Role,
+    /// Roles in projects. Only members have any.
+    pub projects: BTreeMap<AppName, ProjectRole>,
+}
+
+impl Me {
+    /// Returns true if the client only has its roles in projects.
+    pub fn is_member(&self) -> bool {
+        self.role == Role::Member
+    }
+
+    /// Returns true if the client has at least this role in a project, or a role in the cluster that includes it.
+    pub fn has(&self, app: &AppName, needed: ProjectRole) -> bool {
+        match self.role {
+            Role::Operator => true,
+            Role::Viewer => needed == ProjectRole::Viewer,
+            Role::Member => self.projects.get(app).is_some_and(|role| *role >= needed),
+        }
+    }
+
+    /// Returns true if the client may see an app.
+    pub fn sees(&self, app: &AppName) -> bool {
+        self.has(app, ProjectRole::Viewer)
+    }
+
+    /// Checks [`Me::has`].
+    ///
+    /// # Errors
+    ///
+    /// `Forbidden`, with the same text whether or not the app exists.
+    pub fn require(&self, app: &AppName, needed: ProjectRole) -> Result<(), ApiError> {
+        if self.has(app, needed) {
+            return Ok(());
+        }
+        let name = &self.name;
+        if !self.is_member() {
+            return Err(read_only(name));
+        }
+        let problem = match self.projects.get(app) {
+            Some(role) => format!("has the role `{role}` in project `{app}`, but needs `{needed}`"),
+            None => format!("has no role in project `{app}`"),
+        };
+        Err(forbidden(format!("permission denied: `{name}` {problem}")).hint(format!(
+            "ask an operator or an admin of the project to run `muster project grant {app} {name} \
+             {needed}`"
+        )))
+    }
+}
+
+/// Returns the error for a viewer of the cluster who requests a change.
+pub(super) fn read_only(name: &str) -> ApiError {
+    forbidden(format!(
+        "permission denied: `{name}` has the role `viewer`, which may not change anything"
+    ))
+    .hint(
+        "ask for an invitation with the role `operator`: `muster operator create NAME --role \
+         operator`",
+    )
+}
+
+/// Returns an error for a client without sufficient permissions.
+pub fn forbidden(message: impl Into<String>) -> ApiError {
+    ApiError { kind: ErrorKind::Forbidden, message: message.into(), hint: None }
+}
