@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the repository's Python and shell. A tool that is not installed is said to be missing; that is no failure.
+# Checks the repository's Python, JavaScript and shell. A tool that is not installed is said to be missing; that is no failure.
 set -euo pipefail
 cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.."
 
@@ -16,10 +16,20 @@ fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/cluster/chaos; do mypy --strict --no-error-summary "$tool"; done
   mypy --strict --no-error-summary --package tests.examples
+  # Playwright's types are only known after `make setup`.
+  if [[ -x target/dashboard-tools/bin/python ]]; then
+    libraries=(--python-executable target/dashboard-tools/bin/python)
+  else
+    libraries=(--ignore-missing-imports)
+  fi
+  mypy --strict --no-error-summary "${libraries[@]}" --package tests.dashboard
   # The libraries of the examples are only installed in their images.
   for program in compose-examples/{shop/app,shop/load,inference,training,pipeline/app}; do
     mypy --strict --no-error-summary --ignore-missing-imports "$program"
   done
+fi
+if has oxlint "JavaScript of the dashboard" "npm install --global oxlint"; then
+  oxlint --config tests/dashboard/oxlint.json --deny-warnings src/dashboard/page/{main.js,lib,parts,views}
 fi
 if has shellcheck "shell scripts" "apt-get install shellcheck"; then
   git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs what building and testing muster need and this machine lacks, from the distribution's own
 # packages. Prints each package before it is installed; says so in one line when nothing is missing.
+# The Python packages of the browser tests come from PyPI, and go into target/dashboard-tools.
 # Never starts a service: the lab runs Docker Engines of its own, away from the machine's.
 set -euo pipefail
 
@@ -15,6 +16,9 @@ readonly NEEDS=(
   miniupnpd:miniupnpd-nftables pip3:python3-pip
 )
 readonly POLICY=/usr/sbin/policy-rc.d
+REPOSITORY=$(realpath "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../..")
+readonly REPOSITORY
+readonly TOOLS=$REPOSITORY/target/dashboard-tools REQUIREMENTS=$REPOSITORY/tests/dashboard/requirements.txt
 
 usage() {
   cat >&2 <<'USAGE'
@@ -45,6 +49,27 @@ keyring_package() {
   esac
 }
 
+# Ubuntu only has Chromium as a snap, which needs a running service. There the browser test says what is missing.
+browser_packages() {
+  if ! is_there chromium && grep -qx ID=debian /etc/os-release 2>/dev/null; then echo chromium; fi
+  python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv
+}
+
+has_tools() { cmp -s "$REQUIREMENTS" "$TOOLS/requirements.txt"; }
+
+# Only one test needs them, so a machine that cannot reach PyPI still runs the demo and the other tests.
+install_tools() {
+  if has_tools; then return; fi
+  echo "setup: installing the packages of tests/dashboard/requirements.txt into target/dashboard-tools"
+  if python3 -m venv --clear "$TOOLS" &&
+    "$TOOLS/bin/pip" install --quiet --disable-pip-version-check --requirement "$REQUIREMENTS"; then
+    cp "$REQUIREMENTS" "$TOOLS/requirements.txt"
+  else
+    rm -rf "$TOOLS"
+    echo "setup: cannot install them, so the browser test of the dashboard will fail" >&2
+  fi
+}
+
 # One package a line, each once.
 missing_packages() {
   local need
@@ -53,6 +78,7 @@ missing_packages() {
       if ! is_there "${need%%:*}"; then echo "${need#*:}"; fi
     done
     keyring_package
+    browser_packages
   } | awk '!seen[$0]++'
 }
 
@@ -104,12 +130,17 @@ main() {
   check_rust
   [[ $(uname -s) == Linux ]] || fail "the lab needs Linux; \`make check\` runs everything else"
   packages=$(missing_packages)
-  if [[ -z $packages ]]; then
+  if [[ -z $packages ]] && has_tools; then
     echo "setup: everything is there, nothing to install"
     return
   fi
   if [[ ${1:-} == --check ]]; then
+    packages=${packages:-those of tests/dashboard/requirements.txt}
     fail "missing packages: ${packages//$'\n'/ }"
+  fi
+  if [[ -z $packages ]]; then
+    install_tools
+    return
   fi
   is_there apt-get || fail "install these yourself (there is no apt here): ${packages//$'\n'/ }"
   ((EUID == 0)) || fail "installing needs root, missing are: ${packages//$'\n'/ }"
@@ -120,6 +151,7 @@ main() {
   for package in $packages; do install_package "$package"; done # `docker-cli`, where it is apart.
   packages=$(missing_packages)
   [[ -z $packages ]] || fail "installed, yet still missing: ${packages//$'\n'/ }"
+  install_tools
   echo "setup: done"
 }
 

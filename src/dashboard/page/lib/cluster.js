@@ -45,7 +45,8 @@ export function useAppDetails(apps = []) {
     let timer;
     let stopped = false;
     const load = async (app) => {
-      const result = await get(appPath(app.app)).then((detail) => ({ detail }), (error) => ({ error }));
+      const keepLast = (error) => ({ detail: known.get(app.app)?.detail, error });
+      const result = await get(appPath(app.app)).then((detail) => ({ detail }), keepLast);
       known.set(app.app, { ...result, stamp: stamp(app), at: performance.now() });
     };
     const round = async () => {
@@ -70,7 +71,7 @@ function dueApps(apps, known) {
   const dueAt = (app) => {
     const entry = known.get(app.app);
     if (entry?.stamp !== stamp(app)) return app.ready < app.wanted ? -2 : -1;
-    return entry.at + (entry.detail?.settled ? SETTLED_MS : unsettledMs);
+    return entry.at + (entry.detail?.settled && !entry.error ? SETTLED_MS : unsettledMs);
   };
   const due = apps.filter((app) => dueAt(app) <= performance.now());
   return due.sort((a, b) => dueAt(a) - dueAt(b)).slice(0, DETAILS_MAX);

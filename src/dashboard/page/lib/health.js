@@ -57,12 +57,13 @@ export function replicaState(replica) {
 }
 
 /** Returns `{tone, label, text}` for the update of a service, or null if there is none. */
-export function rolloutState({ service, rollout }) {
+export function rolloutState({ service, rollout }, app) {
   if (!rollout) return null;
   const { stage, from, updated, total, reason } = rollout;
   const progress = `${updated} of ${count(total, "replica")} updated`;
   const back = `${from ? ` to revision ${from}` : ""}${reason ? `: ${reason}` : ""}`;
-  const decide = `continue with \`muster rollout promote ${service}\`, or go back with \`muster rollout abort ${service}\``;
+  const command = (verb) => `\`muster rollout ${verb} -p ${app} ${service}\``;
+  const decide = `continue with ${command("promote")}, or go back with ${command("abort")}`;
   const [tone, label, text] = {
     rolling: ["busy", "updating", progress],
     canary: ["warn", "canary waiting", `${progress}; ${decide}`],
@@ -74,9 +75,9 @@ export function rolloutState({ service, rollout }) {
   return { tone, label, text };
 }
 
-export function serviceState(service, replicas) {
+export function serviceState(service, replicas, app) {
   if (service.held) return state("idle", service.held);
-  if (service.rollout) return rolloutState(service);
+  if (service.rollout) return rolloutState(service, app);
   if (replicas.some(isFailing)) return state("bad", service.ready ? "degraded" : "failing");
   if (!service.wanted) return state("idle", "stopped");
   if (service.completed === service.wanted) return state("idle", "completed");
@@ -86,7 +87,7 @@ export function serviceState(service, replicas) {
 /** `detail` is undefined until it has been loaded. */
 export function appState(app, detail) {
   if (app.intent !== "run") return state("busy", "removing");
-  const rollouts = (detail?.services ?? []).map(rolloutState).filter(Boolean);
+  const rollouts = (detail?.services ?? []).map((service) => rolloutState(service, app.app)).filter(Boolean);
   if (rollouts.length) return worstFirst(rollouts, (one) => one.tone)[0];
   if (detail?.failed || detail?.replicas.some(isFailing)) return state("bad", app.ready ? "degraded" : "failing");
   if (!app.wanted) return state("idle", "stopped");
@@ -99,7 +100,7 @@ export function appProblems(app, detail) {
   const name = `\`${app.app}\``;
   const problems = [];
   for (const service of detail?.services ?? []) {
-    const rollout = rolloutState(service);
+    const rollout = rolloutState(service, app.app);
     if (rollout) problems.push(problem(rollout.tone, `\`${app.app}/${service.service}\`: ${rollout.label}`, rollout.text));
   }
   const why = (replica) => `\`${replicaName(replica.replica)}\`: ${replica.reason ?? replicaState(replica).label}`;

@@ -141,7 +141,9 @@ export class EventReader {
   }
 
   take(event) {
-    const isNew = this.positions.isNew(event.host, event.at);
+    // Every host sees these, and the agent passes on whichever report comes first.
+    const source = /^host_(alive|suspect|dead|gone)$/.test(event.kind) ? "" : event.host;
+    const isNew = this.positions.isNew(source, event.at);
     if (isNew) this.rows.add(event);
     return isNew;
   }

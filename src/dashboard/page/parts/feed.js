@@ -1,5 +1,6 @@
 // A live list of log lines or events. It follows the end until the person pauses it or scrolls up.
 
+import { useMe } from "../lib/cluster.js";
 import { clock, count } from "../lib/format.js";
 import { ROWS_MAX } from "../lib/lines.js";
 import { follow } from "../lib/stream.js";
@@ -34,6 +35,8 @@ export function Feed({ title, what, path, reader, renderRow, controls }) {
   const [status, setStatus] = useState({ state: "connecting" });
   const [paused, setPaused] = useState(false);
   const isVisible = useShared(visible);
+  // A stream from a host that lost power stays open and silent, so it is reopened when an outage starts or ends.
+  const outage = Boolean(useMe().error);
 
   useEffect(() => {
     setRows([]);
@@ -47,7 +50,7 @@ export function Feed({ title, what, path, reader, renderRow, controls }) {
       stop();
       reader.suspend();
     };
-  }, [reader, isVisible]);
+  }, [reader, isVisible, outage]);
   useEffect(() => {
     if (paused || !isVisible) return undefined;
     const timer = setInterval(() => reader.rows.flush(FLUSH_MS / 1000) && setRows(reader.rows.shown), FLUSH_MS);

@@ -64,8 +64,8 @@ function Split({ me }) {
   const hosts = useClusterPoll(me, "/v1/nodes", 2 * NORMAL_MS).data ?? [];
   const nAlive = hosts.filter((host) => host.liveness === "alive").length;
   if (nAlive === hosts.length) return null;
-  const text = `This is the view of \`${hosts.find((host) => host.this)?.name}\`, which reaches ${nAlive} of ${count(hosts.length, "host")}.`;
-  return html`<${Notice} tone="warn" role="status" text=${text} hint="What runs on the others is unknown." />`;
+  const reach = `\`${hosts.find((host) => host.this)?.name}\` reaches ${nAlive} of ${count(hosts.length, "host")}`;
+  return html`<${Notice} tone="warn" role="status" text="${reach}. What runs on the rest is unknown." />`;
 }
 
 function Toast() {

@@ -74,10 +74,11 @@ function prepare(trends, metric, only, total) {
   const all = chosen.map((one) => summarized({ name: one.name, values: one[metric.key] })).filter((one) => one.peak >= 0);
   const whole = summarized({ name: "total", values: added(all) });
   const busiest = all.toSorted((a, b) => b.average - a.average).slice(0, LINES_MAX);
-  // In the order of the API, so that a series has the same colour in every graph.
   const drawn = total ? [whole] : all.filter((one) => busiest.includes(one));
   const top = axisTop(Math.max(...drawn.map((one) => one.peak)), metric);
-  return { all, whole, top, lines: drawn.map((one) => ({ ...one, ...paths(one.values, top) })) };
+  // While there are enough colours, a series has the same one in every graph.
+  const colourOf = (one, n) => (total || chosen.length > LINES_MAX ? n : chosen.findIndex(({ name }) => name === one.name));
+  return { all, whole, top, lines: drawn.map((one, n) => ({ ...one, colour: colourOf(one, n), ...paths(one.values, top) })) };
 }
 
 function Graph({ metric, trends, only, total }) {
@@ -106,12 +107,12 @@ function Graph({ metric, trends, only, total }) {
     <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" preserveAspectRatio="none" role="img" aria-label=${summary}
       onPointerMove=${point} onPointerLeave=${() => setPointed(null)}>
       <path class="grid" d="M0,0H${WIDTH}M0,${HEIGHT / 2}H${WIDTH}M0,${HEIGHT}H${WIDTH}" />
-      ${lines.map((one, n) => html`<g class="series-${n}"><path class="area" d=${one.area} /><path d=${one.line} /></g>`)}
+      ${lines.map((one) => html`<g class="series-${one.colour}"><path class="area" d=${one.area} /><path d=${one.line} /></g>`)}
       ${pointed !== null && html`<path class="cursor" d="M${(pointed / Math.max(1, last)) * WIDTH},0V${HEIGHT}" />`}
     </svg>
     <p class="axis" aria-hidden="true">${[0, last / 2, last].map((n) => html`<span>${timeOf(n)}</span>`)}</p>
     ${!total && !only && html`<ul class="legend">
-        ${lines.map((one, n) => html`<li><i class="series-${n}" />${one.name} <span>${valueOf(one)}</span></li>`)}
+        ${lines.map((one) => html`<li><i class="series-${one.colour}" />${one.name} <span>${valueOf(one)}</span></li>`)}
         ${all.length > lines.length && html`<li>and ${all.length - lines.length} with less</li>`}
       </ul>
       <details><summary>${title} as a table</summary><${Table} label=${title} columns=${columns} rows=${all} /></details>`}

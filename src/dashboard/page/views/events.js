@@ -13,8 +13,8 @@ const TONES = [
 
 const toneOf = (kind) => TONES.find(([, kinds]) => kinds.test(kind))?.[0] ?? "idle";
 
-const event = ({ kind, subject, host, message }) => html`
-  <b class="event ${toneOf(kind)}" title="reported by ${host}">${subject}</b>
+const event = ({ kind, host, message }) => html`
+  <b class="event ${toneOf(kind)}" title="The host that reported it">${host}</b>
   <span class="prose"><${Text} text=${message} /></span>`;
 
 export function EventFeed({ app }) {

@@ -45,6 +45,6 @@ export function Logs({ app, detail, query }) {
   const options = [["", "All services"], ...[...names].map((name) => [name, name])];
   const controls = html`
     <${Select} label="Source" value=${source} options=${options} onChange=${setSource} />
-    <${Search} label="Filter lines" value=${typed} onChange=${setTyped} />`;
+    <${Search} label="Filter" value=${typed} onChange=${setTyped} />`;
   return html`<${Feed} title="Logs" what="lines" path="/v1/logs" reader=${reader} renderRow=${line} controls=${controls} />`;
 }

@@ -21,7 +21,7 @@ export function Services({ me, app, detail }) {
       text="This app was changed in two places at once, and revision ${summary.sequence} won."
       hint="Deploy again to confirm which one should run." />`}
     ${warnings.map((text) => html`<${Notice} tone="warn" text=${text} />`)}
-    ${services.map((service) => html`<${Service} key=${service.service} me=${me} service=${service}
+    ${services.map((service) => html`<${Service} key=${service.service} me=${me} app=${app} service=${service}
       replicas=${replicasOf(service.service)} onAction=${changesApp(me, app) && ((kind) => setAction({ kind, service }))} />`)}
     ${others.length > 0 && html`<${Card} title="Other containers"><${Replicas} me=${me} label="Other containers" replicas=${others} /><//>`}
     ${!services.length && !others.length && html`<${Empty}>This app has no running services.<//>`}
@@ -32,9 +32,9 @@ export function Services({ me, app, detail }) {
 
 const port = ({ published, target, protocol }) => `${published} → ${target}/${protocol}`;
 
-function Service({ me, service, replicas, onAction }) {
+function Service({ me, app, service, replicas, onAction }) {
   const { service: name, ready, wanted, urls = [], ports, scaling } = service;
-  const rollout = rolloutState(service);
+  const rollout = rolloutState(service, app);
   const actions = onAction && html`
     <button aria-label="Scale ${name}" onClick=${() => onAction("scale")}>Scale</button>
     <button aria-label="Restart ${name}" onClick=${() => onAction("restart")}>Restart</button>`;
@@ -44,7 +44,7 @@ function Service({ me, service, replicas, onAction }) {
     Ports: ports.map(port).join(", "),
     Autoscaling: scaling && `${scaling.min} to ${count(scaling.max, "replica")}${scaling.hold ? `; on hold: ${scaling.hold}` : ""}`,
   };
-  return html`<${Card} title=${name} state=${serviceState(service, replicas)} actions=${actions}>
+  return html`<${Card} title=${name} state=${serviceState(service, replicas, app)} actions=${actions}>
     <${Facts} facts=${facts} />
     <div role="status">
       ${rollout && html`<${Notice} tone=${rollout.tone} text=${rollout.text}>

@@ -1,0 +1,213 @@
+"""The page against a fake agent: every view, rare states and heavy load. Needs no lab."""
+
+import itertools
+import re
+import time
+from collections.abc import Iterator
+
+from playwright.sync_api import Page, expect
+
+from . import samples
+from .browser import DESKTOP, MARKUP, PHONE, BrowserTest, button, card, confirm, heading, link, visit
+from .fake_agent import FakeAgent, Refusal, Stream
+from .samples import Json
+
+# Each view, and a text that shows it has loaded.
+VIEWS = {
+    "": MARKUP,
+    "apps": "update paused",
+    "apps/shop": MARKUP,
+    "apps/shop/logs": MARKUP,
+    "apps/shop/graphs": "CPU as a table",
+    "apps/shop/events": MARKUP,
+    "apps/shop/history": MARKUP,
+    "apps/shop/shell": "Open shell",
+    "apps/shop/project": MARKUP,
+    "hosts": "CPU as a table",
+    "hosts/h1": MARKUP,
+    "sites": MARKUP,
+    "storage": MARKUP,
+    "events": MARKUP,
+}
+
+SET_HIDDEN = """(hidden) => {
+  Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
+  document.dispatchEvent(new Event("visibilitychange"));
+}"""
+WATCH_TASKS = """() => {
+  window.longest = 0;
+  const note = (list) => { longest = Math.max(longest, ...list.getEntries().map((task) => task.duration)) };
+  new PerformanceObserver(note).observe({ type: "longtask" });
+}"""
+
+
+class WithFakeAgent(BrowserTest):
+    def start(self, responses: Json, view: str = "", size: tuple[int, int] = DESKTOP) -> Page:
+        responses.setdefault("/v1/logs", Stream(lambda: [[samples.log_line(0, f"\x1b[31m{MARKUP}\x1b[0m")]]))
+        responses.setdefault("/v1/events", Stream(lambda: [[samples.event(MARKUP)]]))
+        self.agent = FakeAgent(responses)
+        self.addCleanup(self.agent.stop)
+        page = self.open(self.agent.link, size)
+        expect(heading(page, "Overview")).to_be_visible()
+        visit(page, view)
+        return page
+
+    def check_all_views(self, size: tuple[int, int]) -> None:
+        page = self.start(samples.troubled(MARKUP), size=size)
+        for view, text in VIEWS.items():
+            # From an empty view, so that the text of the previous one does not count.
+            visit(page, "nowhere")
+            expect(heading(page, "Page not found")).to_be_visible()
+            visit(page, view)
+            expect(page.get_by_text(text).first).to_be_visible()
+            if text == MARKUP:
+                self.assert_no_markup(page)
+            self.assert_accessible(page, view or "overview")
+        visit(page, "deploy/shop")
+        page.get_by_role("textbox", name="Compose file").fill("services:\n  web:\n    image: shop-web:1.5\n")
+        self.assert_no_markup(page)
+        self.assert_accessible(page, "deploy")
+        button(page, "Review plan").click()
+        expect(page.get_by_role("dialog")).to_contain_text("1 to replace")
+        self.assert_accessible(page, "plan")
+        page.keyboard.press("Escape")
+        button(page, "Sign out").click()
+        expect(heading(page, "Sign in")).to_be_visible()
+        self.assert_accessible(page, "sign-in")
+
+    def test_all_views_are_accessible_and_show_markup_as_text_on_a_desktop(self) -> None:
+        self.check_all_views(DESKTOP)
+
+    def test_all_views_are_accessible_and_show_markup_as_text_on_a_phone(self) -> None:
+        self.check_all_views(PHONE)
+
+    def test_all_is_only_well_while_everything_is_known(self) -> None:
+        responses = samples.healthy(3, {"shop": {"web": 3}})
+        page = self.start(responses)
+        expect(heading(page, "All is well")).to_be_visible()
+        responses["/v1/nodes"] = Refusal(503, "the agent is busy")
+        expect(heading(page, "Status unknown")).to_be_visible()
+        visit(page, "hosts")
+        expect(page.get_by_text(re.compile(r"Last updated \d+ s ago: the agent is busy"))).to_be_visible()
+        expect(link(page, "h3")).to_be_visible()
+
+    def test_a_service_is_scaled_with_the_keyboard_alone(self) -> None:
+        page = self.start(samples.troubled("broken"), "apps/shop")
+        expect(heading(page, "shop")).to_be_focused()
+        expect(button(page, "Scale db")).to_be_visible()
+        for _ in range(20):
+            page.keyboard.press("Tab")
+            if page.evaluate("document.activeElement.ariaLabel") == "Scale db":
+                break
+        page.keyboard.press("Enter")
+        expect(page.get_by_role("spinbutton")).to_be_focused()
+        page.keyboard.press("Control+A")
+        page.keyboard.type("-1")
+        expect(page.get_by_role("dialog")).to_contain_text("Enter a whole number")
+        expect(button(page, "Scale")).to_be_disabled()
+        page.keyboard.press("Control+A")
+        page.keyboard.type("2")
+        expect(button(page, "Scale")).to_be_enabled()
+        page.keyboard.press("Enter")
+        expect(page.get_by_text("Revision 3 of shop is stored on 2 of 2 hosts")).to_be_visible()
+        expect(button(page, "Scale db")).to_be_focused()
+        request = {"action": "scale", "service": "db", "replicas": 2, "expected": "b" * 64}
+        self.assertEqual(self.agent.bodies("/v1/apps/shop/apply"), [request])
+
+    def test_an_outdated_plan_is_replaced_and_a_refused_one_cannot_be_confirmed(self) -> None:
+        responses = samples.troubled("broken")
+        page = self.start(responses, "apps/shop")
+        button(page, "Restart all").click()
+        expect(button(page, "Restart")).to_be_enabled()
+        responses["/v1/apps/shop/apply"] = Refusal(409, "the app has changed")
+        responses["/v1/apps/shop/preview"]["plan"]["refusals"] = [{"message": "port 80 is in use", "hint": None}]
+        button(page, "Restart").click()
+        expect(page.get_by_role("dialog")).to_contain_text("Nothing was changed")
+        expect(page.get_by_role("dialog")).to_contain_text("Port 80 is in use")
+        expect(button(page, "Restart")).to_be_disabled()
+
+    def test_the_commit_that_was_reviewed_is_approved(self) -> None:
+        page = self.start(samples.troubled("Add a cart"))
+        button(page, "Show all 7").click()
+        page.get_by_role("link", name="shop is waiting for approval").click()
+        button(page, "Review commit").click()
+        confirm(page, "1 to replace", "Approve")
+        self.assertEqual(self.agent.bodies("/v1/apps/shop/git/approve"), [{"commit": "c" * 40}])
+
+    def test_a_draft_outlives_an_expired_session_but_its_variables_do_not(self) -> None:
+        responses = samples.troubled("broken")
+        page = self.start(responses, "deploy/shop")
+        page.get_by_role("textbox", name="Compose file").fill("services: {}")
+        page.get_by_text("Variables").click()
+        page.get_by_role("textbox", name="Variables").fill("PASSWORD=hunter2")
+        responses["/v1/apps/shop/preview"], preview = Refusal(401, "expired"), responses["/v1/apps/shop/preview"]
+        expect(page.get_by_text("Your session has ended.")).to_be_visible()
+        self.assertNotRegex(page.evaluate("JSON.stringify([localStorage, sessionStorage])"), "token|hunter2")
+        responses["/v1/apps/shop/preview"] = preview
+        page.get_by_label("One-time link").fill(self.agent.link)
+        button(page, "Sign in").click()
+        link(page, "Deploy an app").click()
+        expect(page.get_by_role("textbox", name="Compose file")).to_have_value("services: {}")
+
+    def test_a_hidden_tab_makes_no_requests_and_resumes_without_repeating_lines(self) -> None:
+        responses = samples.troubled("broken")
+        lines = [samples.log_line(n, f"line {n}") for n in range(3)]
+        responses["/v1/logs"] = Stream(lambda: [lines])
+        page = self.start(responses)
+        page.clock.install()
+        page.reload()
+        visit(page, "apps/shop/logs")
+        expect(page.get_by_role("log")).to_contain_text("line 2")
+        with page.expect_event("requestfailed", lambda request: request.url.endswith("/v1/logs")):
+            page.evaluate(SET_HIDDEN, True)
+        page.evaluate(
+            "() => { const real = fetch; window.asked = []; fetch = (...a) => asked.push(a[0]) && real(...a) }"
+        )
+        page.clock.run_for(30_000)
+        self.assertEqual(page.evaluate("asked"), [])
+        lines.append(samples.log_line(3, "line 3"))
+        page.evaluate(SET_HIDDEN, False)
+        expect(page.get_by_role("log").locator("span")).to_have_text([f"line {n}" for n in range(4)])
+        self.assertIn("c1", self.agent.bodies("/v1/logs")[-1]["resume"])
+
+    def test_50_hosts_1000_replicas_and_a_flood_of_logs_keep_the_page_small(self) -> None:
+        def flood() -> Iterator[list[Json]]:
+            """Yields 10,000 lines a second."""
+            began = time.monotonic()
+            for batch in itertools.count():
+                if self.agent.stopping.wait(max(0, began + batch / 20 - time.monotonic())):
+                    return
+                yield [samples.log_line(n, f"request {n} {'x' * 80}") for n in range(500 * batch, 500 * (batch + 1))]
+
+        responses = samples.healthy(50, {"shop": {"web": 900}, **{f"app{n}": {"web": 5} for n in range(20)}})
+        responses["/v1/apps/shop"]["replicas"][-1].update(phase="failed", ready=False)
+        responses["/v1/logs"] = Stream(flood)
+        page = self.start(responses)
+        page.evaluate(WATCH_TASKS)
+        expect(page.get_by_role("link", name="Replicas ready")).to_contain_text("of 1,000")
+        link(page, "Hosts").click()
+        expect(card(page, "All hosts").get_by_role("rowheader")).to_have_count(50)
+        expect(page.get_by_text("and 45 with less")).to_have_count(4)
+        visit(page, "apps/shop")
+        expect(page.get_by_text("Showing 50 of 900")).to_be_visible()
+        expect(page.get_by_role("rowheader").first).to_have_text("web/900")
+
+        link(page, "Logs").click()
+        log = page.get_by_role("log")
+        expect(log.locator("span").last).to_have_text(re.compile(r"request ([5-9]\d{4}|\d{6,}) "))
+        longest = page.evaluate("longest")
+        button(page, "Pause").click()
+        expect(button(page, "Resume")).to_be_visible()
+        rows = log.locator("> div").all_inner_texts()
+        self.assertEqual(len(rows), 1000)
+        # Every gap is marked with its exact size.
+        following = None
+        for row in rows:
+            if skipped := re.fullmatch(r"([\d,]+) lines? skipped", row):
+                following = following and following + int(skipped[1].replace(",", ""))
+            else:
+                number = int(row.split("request ")[1].split()[0])
+                self.assertIn(following, (None, number))
+                following = number + 1
+        self.assertTrue(any(row.endswith("skipped") for row in rows))
+        print(f"figure: longest task with 1,000 replicas and 10,000 lines a second: {longest:.0f} ms (0: under 50)")
