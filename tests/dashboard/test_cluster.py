@@ -202,6 +202,7 @@ class OnCluster(LabTest):
             expect(card(page, "Status")).to_contain_text("Host h2 does not answer")
             visit(page, "apps/blog")
             expect(card(page, "writer")).to_contain_text("0 of 1 ready")
+            expect(card(page, "writer").get_by_text("healthy", exact=True)).to_have_count(0)
             self.assert_accessible(page, "split")
         finally:
             lab("rejoin", "h1", "h2")

@@ -95,7 +95,7 @@ class WithFakeAgent(BrowserTest):
         page = self.start(samples.troubled("broken"), "apps/shop")
         expect(heading(page, "shop")).to_be_focused()
         expect(button(page, "Scale db")).to_be_visible()
-        for _ in range(20):
+        for _ in range(40):
             page.keyboard.press("Tab")
             if page.evaluate("document.activeElement.ariaLabel") == "Scale db":
                 break

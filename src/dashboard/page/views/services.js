@@ -15,13 +15,15 @@ export function Services({ me, app, detail }) {
   const { summary, services, replicas, warnings = [] } = detail;
   const replicasOf = (name) => replicas.filter((one) => one.replica.service === name);
   const others = replicas.filter((one) => !services.some(({ service }) => service === one.replica.service));
+  // Only failures change the order, so that cards stay in place during an update.
+  const fails = (service) => Number(serviceState(service, replicasOf(service.service), app).tone === "bad");
   const name = action?.service.service;
   return html`
     ${summary.conflicts.length > 0 && html`<${Notice} tone="warn"
       text="This app was changed in two places at once, and revision ${summary.sequence} won."
       hint="Deploy again to confirm which one should run." />`}
     ${warnings.map((text) => html`<${Notice} tone="warn" text=${text} />`)}
-    ${services.map((service) => html`<${Service} key=${service.service} me=${me} app=${app} service=${service}
+    ${services.toSorted((a, b) => fails(b) - fails(a)).map((service) => html`<${Service} key=${service.service} me=${me} app=${app} service=${service}
       replicas=${replicasOf(service.service)} onAction=${changesApp(me, app) && ((kind) => setAction({ kind, service }))} />`)}
     ${others.length > 0 && html`<${Card} title="Other containers"><${Replicas} me=${me} label="Other containers" replicas=${others} /><//>`}
     ${!services.length && !others.length && html`<${Empty}>This app has no running services.<//>`}
