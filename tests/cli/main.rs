@@ -18,6 +18,7 @@ mod drop_in;
 mod export;
 mod files;
 mod foreground;
+mod git_deploys;
 mod habits;
 mod harness;
 mod history;

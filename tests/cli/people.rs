@@ -90,6 +90,7 @@ impl Host {
         let supervisor = Supervisor::new();
         let listener = Listener::bind(&config.socket).await.unwrap();
         let agent = Agent::new(config, engine, supervisor.clone());
+        let agent = agent.with_program(env!("CARGO_BIN_EXE_muster").into());
         agent.resume().await?;
         listener.serve(Arc::new(agent), &supervisor);
         *self.supervisor.lock().unwrap() = supervisor;

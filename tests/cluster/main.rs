@@ -20,6 +20,7 @@ mod databases;
 mod develop;
 mod engine;
 mod faults;
+mod git_deploys;
 mod guestbook;
 mod habits;
 mod health;

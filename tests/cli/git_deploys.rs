@@ -1,0 +1,339 @@
+//! `muster deploy`, with real agents, a fake engine and local repositories.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+use data_encoding::BASE64;
+use muster::api::{GitState, GitView};
+use muster::docker::fake::{Behaviour, FakeImage};
+
+use crate::harness::{Sandbox, inside, wait_until};
+use crate::people::{Host, laptop, refused, well};
+use crate::receivers::Receiver;
+
+/// A repository named `shop` with the branch `main`.
+struct Repository(Sandbox);
+
+impl Repository {
+    fn new() -> Self {
+        let repository = Self(Sandbox::new());
+        repository.git("init --initial-branch=main");
+        repository
+    }
+
+    fn path(&self) -> String {
+        self.0.project().display().to_string()
+    }
+
+    fn git(&self, words: &str) -> String {
+        let mut git = Command::new("git");
+        git.args(["-c", "user.name=Test", "-c", "user.email=test@example.org"]);
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.0.project());
+        let output = git.args(words.split(' ')).output().expect("Git is installed");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    /// Commits a file, and returns the id.
+    fn commit(&self, path: &str, text: &str) -> String {
+        self.0.write(path, text);
+        self.git("add --all");
+        self.git("commit --message=Change");
+        self.git("update-server-info");
+        self.git("rev-parse HEAD")
+    }
+
+    /// Serves the files of the repository over HTTP to clients with a token. Returns the URL.
+    fn serve(&self, token: &str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/shop.git", listener.local_addr().unwrap());
+        let login =
+            format!("Authorization: Basic {}", BASE64.encode(format!("git:{token}").as_bytes()));
+        let folder = self.0.project().join(".git");
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+                let path = head.first().and_then(|line| line.split([' ', '?']).nth(1));
+                let file = folder.join(path.unwrap_or_default().trim_start_matches("/shop.git/"));
+                let (status, body) = match fs::read(file) {
+                    _ if !head.contains(&login) => ("401 \r\nwww-authenticate: Basic", Vec::new()),
+                    Ok(body) => ("200 ", body),
+                    Err(_) => ("404 ", Vec::new()),
+                };
+                let length = body.len();
+                let head = format!("HTTP/1.0 {status}\r\ncontent-length: {length}\r\n\r\n");
+                // Git may close the connection early.
+                let _ = stream.write_all(&[head.into_bytes(), body].concat());
+            }
+        });
+        url
+    }
+}
+
+/// Returns a Compose file whose replica is ready quickly.
+fn web(image: &str, more: &str) -> String {
+    format!(
+        "services:\n  web:\n    image: {image}\n    deploy: {{update_config: {{monitor: 100ms, \
+         failure_action: rollback}}}}\n    {more}\n"
+    )
+}
+
+fn version(number: u32) -> String {
+    web("nginx:1.27", &format!("environment: {{VERSION: '{number}'}}"))
+}
+
+fn cluster() -> Host {
+    let host = Host::new();
+    well(&host.run("init --name one"));
+    host
+}
+
+/// Returns the output of a command without placeholders for ids.
+fn output(host: &Host, words: &str) -> String {
+    String::from_utf8(host.sandbox.command(words).output().unwrap().stdout).unwrap()
+}
+
+fn status(host: &Host) -> GitView {
+    serde_json::from_str(&output(host, "deploy status shop --json")).unwrap()
+}
+
+#[test]
+fn an_app_follows_its_branch_and_shows_drift() {
+    inside("git_deploys::an_app_follows_its_branch_and_shows_drift", || {
+        let (host, repository) = (cluster(), Repository::new());
+        let first = repository.commit("compose.yaml", &version(1));
+        let add = format!("deploy git {} --every 5s", repository.path());
+        let planned = host.run(&format!("{add} --dry-run"));
+        assert!(planned.code == 0 && planned.stderr.contains("web/1"), "{planned:?}");
+        assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
+        let added = host.run(&add);
+        let summary = format!("app `shop` runs commit {} of `main`\n", &first[..7]);
+        assert!(added.code == 0 && added.stderr.ends_with(&summary), "{added:?}");
+
+        let second = repository.commit("compose.yaml", &version(2));
+        wait_until("the second commit", || {
+            let view = status(&host);
+            view.state == GitState::Synced && view.running_commit.as_ref() == Some(&second)
+        });
+        assert!(
+            host.run("history -p shop").stdout.contains(&format!("deploy git {}", &second[..7]))
+        );
+
+        well(&host.run("scale -p shop -d web=2"));
+        let view = status(&host);
+        assert_eq!(view.state, GitState::Drifted);
+        assert_eq!(view.drift, ["web: replicas.count 1 -> 2"]);
+        well(&host.run("deploy sync shop"));
+        assert_eq!(status(&host).state, GitState::Synced);
+        well(&host.run("rollback -p shop -d 1"));
+        let view = status(&host);
+        assert_eq!(view.running_commit, Some(first));
+        assert_eq!(view.drift, ["web: environment.VERSION 2 -> 1"]);
+
+        refused(&host.run("deploy rm shops"), 1, "follows no Git branch");
+        well(&host.run("deploy rm shop"));
+        assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
+        refused(&host.run(&add), 1, "cannot ask for confirmation");
+        let checkouts = fs::read_dir(host.sandbox.project().join("../data/git")).unwrap();
+        assert_eq!(checkouts.count(), 0);
+    });
+}
+
+#[test]
+fn a_bad_commit_is_reported_and_the_last_good_one_keeps_running() {
+    inside("git_deploys::a_bad_commit_is_reported_and_the_last_good_one_keeps_running", || {
+        let (host, repository) = (cluster(), Repository::new());
+        let crashes = Behaviour { fail_start: Some("no entrypoint".to_owned()), ..<_>::default() };
+        host.engine.with(|engine| engine.add_image("nginx:bad", FakeImage::new(crashes)));
+        let chat = Receiver::http();
+        well(
+            &host.run(&format!(
+                "notify add chat --after 0 --webhook http://127.0.0.1:{}",
+                chat.port
+            )),
+        );
+        let good = Some(repository.commit("compose.yaml", &version(1)));
+        well(&host.run(&format!("deploy git {} --every 5s", repository.path())));
+
+        repository.commit("compose.yaml", &web("nginx:1.27", "prots: [80]"));
+        let ended = host.run("deploy sync shop");
+        assert!(ended.code == 1 && ended.stderr.contains("compose.yaml:5"), "{ended:?}");
+        let view = status(&host);
+        assert_eq!(
+            (view.state, &view.running_commit, view.sequence),
+            (GitState::Failed, &good, Some(1))
+        );
+        wait_until("the alert", || chat.count("does not follow its branch") > 0);
+
+        repository.commit("compose.yaml", &web("nginx:bad", ""));
+        assert_eq!(host.run("deploy sync shop").code, 1);
+        wait_until("the rollback", || {
+            status(&host).error.is_some_and(|error| error.contains("was rolled back"))
+        });
+        let before = status(&host);
+        assert_eq!((&before.running_commit, before.sequence), (&good, Some(2)));
+        wait_until("another check", || {
+            let view = status(&host);
+            view.checked > before.checked && view.state == GitState::Failed
+        });
+        assert_eq!(GitView { checked: before.checked, ..status(&host) }, before, "no retry");
+
+        let fixed = repository.commit("compose.yaml", &version(3));
+        well(&host.run("deploy sync shop"));
+        assert_eq!(status(&host).running_commit, Some(fixed));
+    });
+}
+
+#[test]
+fn a_commit_waits_for_a_deployer_to_approve_it() {
+    inside("git_deploys::a_commit_waits_for_a_deployer_to_approve_it", || {
+        let (host, repository) = (cluster(), Repository::new());
+        let first = repository.commit("compose.yaml", &version(1));
+        let add = format!("deploy git {} --approve", repository.path());
+        well(&host.run(&add));
+        assert_eq!(host.run("ls -q").stdout, "");
+        let second = repository.commit("compose.yaml", &version(2));
+        well(&host.run("deploy sync shop"));
+        let shown = host.run("deploy status shop").stdout;
+        assert!(shown.contains(&format!("pending   {} Change", &second[..7])), "{shown}");
+        assert!(shown.contains("web/1"), "{shown}");
+        refused(
+            &host.run(&format!("deploy approve shop {first}")),
+            1,
+            "is waiting for approval, not",
+        );
+        refused(&host.run("deploy approve shop"), 1, "cannot ask for confirmation");
+
+        let laptop = laptop();
+        for (name, role) in [("olga", "operator"), ("vic", "viewer"), ("dana", "member")] {
+            let invitation = host.token(&format!("operator create {name} --role {role}"));
+            well(&laptop.run(&format!("context add {name} {invitation}")));
+        }
+        let run = |name: &str, words: &str| laptop.run(&format!("--context {name} {words}"));
+        refused(&run("olga", &add), 1, "can only be chosen on a host");
+        assert_eq!(
+            run("vic", "deploy ls -q").stdout + &run("dana", "deploy ls -q").stdout,
+            "shop\n"
+        );
+        for name in ["vic", "dana"] {
+            refused(&run(name, "deploy approve shop -y"), 1, "permission denied");
+            refused(&run(name, "deploy sync shop"), 1, "permission denied");
+        }
+        well(&host.run("project grant shop dana deployer"));
+        assert_eq!(run("dana", "deploy ls -q").stdout, "shop\n");
+        refused(&run("dana", &add), 1, "permission denied");
+        refused(&run("dana", "deploy rm shop"), 1, "permission denied");
+        well(&run("dana", "deploy approve shop -y"));
+        let view = status(&host);
+        assert_eq!(
+            (view.running_commit, view.approved_by.as_deref()),
+            (Some(second), Some("dana"))
+        );
+        refused(&host.run("deploy approve shop -y"), 1, "no commit of app `shop` is waiting");
+    });
+}
+
+#[test]
+fn a_project_gets_files_of_the_repository_and_only_its_own_variables() {
+    inside(
+        "git_deploys::a_project_gets_files_of_the_repository_and_only_its_own_variables",
+        || {
+            let (host, repository) = (cluster(), Repository::new());
+            repository.0.write("common/site.conf", "listen 80;");
+            repository.0.write("apps/web/.env", "A=file\nB=file\n");
+            let more = "environment: {ALL: '$A $B ${PATH:-no} ${HOME:-no} ${MUSTER_TEST_INSIDE:-no} $C'}\n    \
+                    volumes: ['../../common/site.conf:/etc/site.conf:ro', './data:/data']";
+            let file = format!("name: shop\n{}", web("nginx:1.27", more));
+            repository.commit("apps/web/prod.yaml", &file);
+            repository.git("branch stable");
+            repository.commit("apps/web/prod.yaml", "not a project");
+            let options = "--branch stable --path apps/web/prod.yaml -e B=option";
+            well(&host.run(&format!("deploy git {} {options}", repository.path())));
+            let client = muster::api::client::Client::new(host.sandbox.socket());
+            let revision = host.runtime.block_on(client.revision(&"shop".into())).unwrap();
+            let container = &revision.deployments[&"web".into()].container;
+            assert_eq!(container.environment["ALL"], "file option no no no ");
+            assert_eq!(container.files[0].content, BASE64.encode(b"listen 80;"));
+            assert_eq!(revision.volumes.len(), 1, "`./data` outlives the checkout");
+            let notes = status(&host).notes;
+            assert!(notes.iter().any(|note| note.contains("`C`")), "{notes:?}");
+        },
+    );
+}
+
+#[test]
+fn a_token_opens_a_private_repository_and_is_never_shown() {
+    inside("git_deploys::a_token_opens_a_private_repository_and_is_never_shown", || {
+        let (host, repository) = (cluster(), Repository::new());
+        let commit = repository.commit("compose.yaml", &version(1));
+        let add = format!("deploy git {}", repository.serve("hidden"));
+        let with_token = |token: &str| {
+            let mut command = host.sandbox.command(&format!("{add} --token-stdin"));
+            let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
+            writeln!(child.stdin.take().unwrap(), "{token}").unwrap();
+            host.sandbox.end_of(child)
+        };
+        refused(&host.run(&add), 1, "`--token-stdin`");
+        refused(&with_token("wrong"), 1, "Authentication failed");
+        let added = with_token("hidden");
+        well(&added);
+        well(&host.run(&format!("{add} --every 2m")));
+        let view = status(&host);
+        assert_eq!((view.running_commit, view.every_seconds), (Some(commit), 120));
+        let commands = ["deploy ls --json", "deploy status shop", "audit", "secret ls --json"];
+        let shown = added.stderr + &commands.map(|words| output(&host, words)).concat();
+        assert!(!shown.contains("hidden"), "{shown}");
+    });
+}
+
+#[test]
+fn a_source_that_cannot_work_is_refused() {
+    inside("git_deploys::a_source_that_cannot_work_is_refused", || {
+        let (host, repository) = (cluster(), Repository::new());
+        let path = repository.path();
+        refused(&host.run(&format!("deploy git {path}")), 1, "has no default branch");
+        repository.0.write("big/content", &"x".repeat(2 << 20));
+        repository.0.write("big/compose.yaml", &web("nginx:1.27", "volumes: ['.:/srv:ro']"));
+        repository.commit("app/compose.yaml", &version(1));
+        for (options, words) in [
+            (path.clone(), "no Compose file at its top"),
+            (format!("{path}/missing"), "cannot read the repository"),
+            (format!("{path} --branch next"), "has no branch `next`"),
+            (format!("{path} --branch *"), "invalid branch name"),
+            (format!("{path} --path app/../.."), "not a path in the repository"),
+            (format!("{path} --path app -f /etc/hostname"), "not a path in the repository"),
+            (format!("{path} --path app --every 1s"), "invalid polling interval"),
+            (format!("{path} --path app -p shop.state"), "not a valid name"),
+            (format!("{path} --path big"), "too large to be part of the app"),
+            ("ext::true".to_owned(), "invalid repository URL"),
+            ("http://me:password@127.0.0.1:1/shop".to_owned(), "contains credentials"),
+            ("git@127.0.0.1:shop".to_owned(), "an SSH URL needs a key"),
+        ] {
+            refused(&host.run(&format!("deploy git {options}")), 1, words);
+        }
+        assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
+    });
+}
+
+#[test]
+fn another_host_continues_when_the_polling_host_is_down() {
+    inside("git_deploys::another_host_continues_when_the_polling_host_is_down", || {
+        let (one, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
+        well(&one.run("init --name one --advertise 127.0.0.1:7400"));
+        let token = one.token("token create");
+        well(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        repository.commit("compose.yaml", &version(1));
+        well(&one.run(&format!("deploy git {} --approve", repository.path())));
+        let view = status(&two);
+        assert!(view.host == "one" && view.checked.is_some(), "{view:?}");
+        one.stop();
+        let second = Some(repository.commit("compose.yaml", &version(2)));
+        wait_until("the takeover", || status(&two).pending_commit == second);
+        well(&two.run("deploy approve shop -y -d"));
+        wait_until("the commit", || status(&two).running_commit == second);
+        assert_eq!(status(&two).host, "two");
+    });
+}
