@@ -197,6 +197,8 @@ pub struct GitView {
     pub notes: Vec<String>,
     /// Why the app does not follow the branch. Can have several lines.
     pub error: Option<String>,
+    /// Whether that error keeps commits from being submitted. Otherwise, it concerns a rollout.
+    pub blocked: bool,
     /// Name of the host that polls the repository.
     pub host: String,
     /// Time of its last check in seconds since 1970; `None` if it has not checked yet or does not respond.

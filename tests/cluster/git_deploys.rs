@@ -14,6 +14,8 @@ const PREPARE: &str = "set -e
 const SSHD: &str = "set -e
     mount -t tmpfs tmpfs /run
     mkdir /run/sshd
+    echo 'root:*:19000::::::' >shadow
+    mount --bind shadow /etc/shadow
     exec /usr/sbin/sshd -D -e -f /dev/null -p 2222 -o HostKey=$PWD/server -o PidFile=none \
         -o AuthorizedKeysFile=$PWD/client.pub -o StrictModes=no -o UsePAM=no";
 

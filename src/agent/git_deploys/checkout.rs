@@ -133,10 +133,14 @@ async fn on_disk(root: &Path, work: fn(&Path) -> io::Result<()>) -> Result<(), A
 /// Deletes Git's own files, and sets permissions that do not depend on the agent's umask. Images and project files are
 /// then the same on every host.
 fn normalise(root: &Path) -> io::Result<()> {
-    fs::remove_dir_all(root.join(".git"))?;
     let mut paths = vec![root.to_owned()];
     while let Some(path) = paths.pop() {
         let about = fs::symlink_metadata(&path)?;
+        if path.ends_with(".git") {
+            // In a submodule, it is a file.
+            if about.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }?;
+            continue;
+        }
         if about.is_dir() {
             for entry in fs::read_dir(&path)? {
                 paths.push(entry?.path());

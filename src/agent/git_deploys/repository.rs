@@ -217,6 +217,7 @@ pub(super) fn with_clean_environment(program: &Path) -> Command {
 
 /// Returns the lines of Git's error output that name the cause.
 fn summary(stderr: &str) -> String {
+    let stderr = stderr.replace(":\n", ": ");
     let lines = stderr.lines().map(|line| line.trim().trim_end_matches('.'));
     let mut lines: Vec<&str> =
         lines.filter(|line| !line.is_empty() && !line.starts_with('@')).collect();
@@ -243,5 +244,26 @@ impl MemoryFile {
         let process = fs::read_link("/proc/self")?;
         let path = format!("/proc/{}/fd/{}", process.display(), file.as_raw_fd());
         Ok(Self { _file: file, path })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_has_the_cause_without_general_advice() {
+        for (stderr, expected) in [
+            (
+                "fatal: unable to connect to h:\nerrno=refused\n",
+                "unable to connect to h: errno=refused",
+            ),
+            (
+                "Permission denied.\r\nfatal: Could not read.\n\nPlease",
+                "Permission denied; Could not read",
+            ),
+        ] {
+            assert_eq!(summary(stderr), expected);
+        }
     }
 }

@@ -22,7 +22,9 @@ pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitVi
     let drift = current.map(|(now, one)| drift(state, now, one)).unwrap_or_default();
     let detail = current.filter(|(now, one)| is_same(state, now, one));
     let detail = detail.and_then(|_| views::app(core, app, wall).ok());
-    let error = blocker(core, followed).or_else(|| {
+    let blocker = blocker(core, followed);
+    let blocked = blocker.is_some();
+    let error = blocker.or_else(|| {
         let deployed = deployed?;
         let commit = short_commit(&deployed.commit);
         match undone(state, app, deployed) {
@@ -60,6 +62,7 @@ pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitVi
         drift,
         notes: status.notes.clone(),
         error,
+        blocked,
         host: core.view().host_name(followed.poller()),
         checked: None,
         handled: status.handled,

@@ -6,26 +6,27 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 
-use super::{Access, Asker_, Route, Shared_, json, with_body};
+use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
 use crate::api::Named;
 use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
     let route = |access, path, handler| Route { path, access, handler };
     vec![
-        route(Access::Look, "/v1/git", get(all)),
+        route(Access::Any, "/v1/git", get(all)),
         // Agents apply the Compose file of a repository with their own rights, so only operators may choose one.
         route(Access::Change, "/v1/git/plan", post(plan)),
         route(Access::Change, "/v1/git/set", post(set)),
         route(Access::Change, "/v1/git/remove", post(remove)),
-        route(Access::Look, "/v1/apps/{app}/git", get(one)),
-        route(Access::Change, "/v1/apps/{app}/git/approve", post(approve)),
-        route(Access::Change, "/v1/apps/{app}/git/sync", post(sync)),
+        route(Access::LookApp, "/v1/apps/{app}/git", get(one)),
+        route(Access::ChangeApp, "/v1/apps/{app}/git/approve", post(approve)),
+        route(Access::ChangeApp, "/v1/apps/{app}/git/sync", post(sync)),
     ]
 }
 
-async fn all(State(s): Shared_) -> Response {
-    json(s.backend.git_sources().await)
+async fn all(State(s): Shared_, Extension(me): Me_) -> Response {
+    let all = s.backend.git_sources().await;
+    json(all.map(|all| all.into_iter().filter(|one| me.sees(&one.app)).collect::<Vec<_>>()))
 }
 
 async fn one(State(s): Shared_, Path(app): Path<String>) -> Response {

@@ -45,20 +45,18 @@ impl WaitArgs {
             context.printer.say(&how_to_look(app));
             return print_json(&view, context);
         }
-        context.printer.say(&format!("waiting for `{}` to fetch and build the commit", view.host));
+        context.printer.say(&format!("waiting for `{}`, which polls the repository", view.host));
         view = self.until_handled(app, accepted.request, &client).await?;
         if let Some((revision, sequence)) = view.revision.clone().zip(view.sequence)
             && view.drift.is_empty()
-            && matches!(view.state, GitState::Progressing | GitState::Pending)
+            && !view.blocked
+            && !is_superseded(&client, app, sequence).await
         {
             let submitted = Submitted { revision, sequence, changed: true, stored: 0, alive: 0 };
             let limit = Some(self.timeout.saturating_sub(begun.elapsed()));
             let goal = Goal { app, submitted: &submitted, until: Until::Ready, limit };
-            // New settings or a restart can leave the app at a later revision, which nobody waits for.
-            if !is_superseded(&client, app, sequence).await {
-                follow(context, &client, &goal).await?;
-                view = client.git_source(app).await?;
-            }
+            follow(context, &client, &goal).await?;
+            view = client.git_source(app).await?;
         }
         print_json(&view, context)?;
         if let Some(error) = &view.error {
@@ -94,6 +92,7 @@ impl WaitArgs {
     }
 }
 
+/// Returns true if the app has a later revision, for example after `muster restart`.
 async fn is_superseded(client: &Client, app: &AppName, sequence: u64) -> bool {
     client.app(app).await.is_ok_and(|detail| detail.summary.sequence > sequence)
 }
