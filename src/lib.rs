@@ -15,8 +15,9 @@
 //!
 //! 9. [`agent`]: the loop of one host; carries out what `logic` decided.
 //! 10. [`api`]: the HTTP interface of an agent, on a unix socket.
-//! 11. [`doctor`]: what keeps a machine from being a good host.
-//! 12. [`cli`]: one file a command.
+//! 11. [`dashboard`]: the web page, and the server that connects browsers to the API.
+//! 12. [`doctor`]: what keeps a machine from being a good host.
+//! 13. [`cli`]: one file a command.
 
 pub use muster_compose as compose;
 pub use muster_core::{logic, model};
@@ -32,4 +33,5 @@ pub use muster_translate as translate;
 pub mod agent;
 pub mod api;
 pub mod cli;
+pub mod dashboard;
 pub mod doctor;

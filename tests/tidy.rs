@@ -26,14 +26,23 @@ const CYCLE_MAX: usize = 3;
 /// Crates that belong to one part of the program. The layers below it say in their own `Cargo.toml` what they use.
 const ROOMS: &[(&[&str], &[&str])] = &[
     // A replica may be asked over TLS how it is. Web addresses need certificates. Alerts and logs leave over TLS.
-    (&["rustls"], &["src/agent/probes/tls.rs", "src/agent/certificates/", "src/agent/outbound.rs"]),
-    (&["axum", "tower"], &["src/api/"]),
+    // Browsers reach the dashboard over TLS.
+    (
+        &["rustls"],
+        &[
+            "src/agent/probes/tls.rs",
+            "src/agent/certificates/",
+            "src/agent/outbound.rs",
+            "src/dashboard/",
+        ],
+    ),
+    (&["axum", "tower"], &["src/api/", "src/dashboard/"]),
     (&["clap", "indicatif", "comfy_table", "ratatui", "anstream"], &["src/cli/", "src/main.rs"]),
     (&["muster_dns"], &["src/agent/"]),
 ];
 
 /// The program itself, without its layers.
-const PROGRAM: &[&str] = &["src/agent", "src/api", "src/cli", "src/doctor"];
+const PROGRAM: &[&str] = &["src/agent", "src/api", "src/cli", "src/dashboard", "src/doctor"];
 
 /// What makes a decision depend on more than its arguments, or on the order of a hash.
 const LOGIC_MUST_NOT: &[&str] = &[

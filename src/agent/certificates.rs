@@ -1,7 +1,7 @@
 //! Certificates for web addresses. [`crate::logic::certificates`] decides which ones are used and when they are ordered.
 //!
 //! `rounds` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
-//! (`own`), from the cluster's authority (`authority`), or from an ACME authority: `orders` carries out one order,
+//! (`own`), from the cluster's authority (`authority`, `local`), or from an ACME authority: `orders` carries out one order,
 //! `acme` speaks the protocol over `client`, `proofs` answers the authority's challenges on all hosts, and `account`
 //! registers the account. `stored` reads and writes what all hosts share, `held` has what this one keeps in memory, and
 //! `x509` reads certificates.
@@ -11,6 +11,7 @@ mod acme;
 mod authority;
 mod client;
 pub(super) mod held;
+pub(super) mod local;
 mod orders;
 mod own;
 mod proofs;

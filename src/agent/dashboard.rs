@@ -1,9 +1,133 @@
-//! Settings and sessions of the dashboard.
+//! The dashboard that agents serve over HTTPS. The cluster stores its settings and sessions, so that they survive
+//! restarts and can be revoked from any host.
+//!
+//! `stored` defines what is stored, `links` creates links, `sessions` signs browsers in, and `serving` runs the server.
 
+mod links;
+mod serving;
+mod sessions;
+mod stored;
+
+use async_trait::async_trait;
+
+pub(super) use self::serving::start;
+use self::stored::{Session, Settings};
+use super::audit::Changed;
+use super::certificates::local;
+use super::cluster::Cluster;
 use super::handle::Agent;
-use crate::api::Dashboard;
+use crate::api::{
+    ApiError, Asker, Dashboard, DashboardSettings, DashboardView, ErrorKind, Link, LinkRequest,
+    SessionView, StoredChanged,
+};
+use crate::dashboard::secret;
 use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::model::{StoredKind, StoredName};
 
-impl<E: Engine> Dashboard for Agent<E> {}
+#[async_trait]
+impl<E: Engine> Dashboard for Agent<E> {
+    async fn dashboard(&self) -> Result<DashboardView, ApiError> {
+        let cluster = self.cluster()?;
+        let now = cluster.core.now().wall;
+        let read = move |core: &Core| (Settings::of(core.state()), Session::all(core.state(), now));
+        let (settings, sessions) = cluster.core.look(read).await?;
+        let view = |Session { name, role, invited_by, from, expires, .. }| SessionView {
+            name,
+            role,
+            invited_by,
+            from,
+            expires: expires.0,
+        };
+        let mut sessions: Vec<_> = sessions.into_values().map(view).collect();
+        sessions.sort_by(|a, b| (&a.name, a.expires).cmp(&(&b.name, b.expires)));
+        Ok(DashboardView { settings: settings.map(|settings| settings.served), sessions })
+    }
 
-pub(super) fn start<E: Engine>(_: &Agent<E>, _: &std::sync::Arc<super::cluster::Cluster<E>>) {}
+    async fn set_dashboard(
+        &self,
+        asker: &Asker,
+        settings: Option<DashboardSettings>,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let (what, new, result) = match settings {
+            Some(settings) => {
+                let port = format!("port {}", settings.port);
+                ("dashboard enable", port, enable(self, &cluster, settings).await)
+            }
+            None => {
+                let (name, exists) = (Settings::name(), |state: &_| Settings::of(state).is_some());
+                let removed = self.write_stored(&cluster, name, None::<&()>, exists).await;
+                ("dashboard disable", String::new(), removed)
+            }
+        };
+        let changed = Changed { what: what.to_owned(), new, ..Changed::default() };
+        self.note(&asker.by(), changed, &result).await;
+        result
+    }
+
+    async fn create_link(&self, asker: &Asker, request: LinkRequest) -> Result<Link, ApiError> {
+        let cluster = self.cluster()?;
+        let result = links::create(self, &cluster, asker, request).await;
+        let what = "dashboard link".to_owned();
+        match &result {
+            Ok(link) => {
+                let new = format!("{} as {}", link.name, link.role);
+                self.note(&asker.by(), Changed { what, new, ..Changed::default() }, &result).await;
+            }
+            // The access check records it.
+            Err(error) if error.kind == ErrorKind::Forbidden => {}
+            Err(error) => self.note_refusal(&asker.by(), &what, error).await,
+        }
+        result
+    }
+
+    async fn revoke_sessions(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let result = revoke(self, &cluster, name).await;
+        let changed = Changed { what: format!("dashboard revoke {name}"), ..Changed::default() };
+        self.note(&asker.by(), changed, &result).await;
+        result
+    }
+}
+
+async fn enable<E: Engine>(
+    agent: &Agent<E>,
+    cluster: &Cluster<E>,
+    served: DashboardSettings,
+) -> Result<StoredChanged, ApiError> {
+    // The rules for the name of a certificate accept IPv4 addresses, too.
+    let is_host = |name: &str| StoredName::new(StoredKind::Certificate, name).is_valid();
+    if let Some(name) = served.names.iter().find(|name| !is_host(name) || name.contains('*')) {
+        return Err(ApiError::user(format!("invalid host name `{name}`"))
+            .hint("use a name such as `cluster.example.org`, without a scheme or port"));
+    }
+    if served.port == 0 {
+        return Err(ApiError::user("invalid port `0`").hint("use a port from 1 to 65535"));
+    }
+    let old = cluster.core.look(|core| Settings::of(core.state())).await?;
+    if old.as_ref().is_none_or(|old| old.served.port != served.port) {
+        serving::listen(served.port)?;
+    }
+    local::ensure_authority(agent, cluster).await?;
+    let epoch = old.map_or_else(secret::create, |old| old.epoch);
+    agent.write_stored(cluster, Settings::name(), Some(&Settings { served, epoch }), |_| true).await
+}
+
+async fn revoke<E: Engine>(
+    agent: &Agent<E>,
+    cluster: &Cluster<E>,
+    name: &str,
+) -> Result<StoredChanged, ApiError> {
+    let now = cluster.core.now().wall;
+    let sessions = cluster.core.look(move |core| Session::all(core.state(), now)).await?;
+    let mut last = None;
+    for (slot, _) in sessions.iter().filter(|(_, session)| session.name == name) {
+        last = Some(agent.write_stored(cluster, stored::name(slot), None::<&()>, |_| true).await?);
+    }
+    last.ok_or_else(|| ApiError {
+        kind: ErrorKind::NotFound,
+        message: format!("`{name}` has no session or link"),
+        hint: Some("run `muster dashboard sessions` to see all of them".to_owned()),
+    })
+}

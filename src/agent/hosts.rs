@@ -121,7 +121,7 @@ pub(super) fn other_host(view: &ClusterView<'_>, host: &str) -> String {
 }
 
 /// Returns a host by its name or id.
-fn find<'v, 'a>(
+pub(super) fn find<'v, 'a>(
     view: &'v ClusterView<'a>,
     host: &str,
 ) -> Result<(&'a HostId, &'v HostView<'a>), ApiError> {

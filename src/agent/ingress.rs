@@ -13,6 +13,7 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
+pub(super) use self::process::socket;
 use self::process::{PORTS, Process};
 use super::core_handle::CoreHandle;
 use crate::ingress::control::{Order, frame};

@@ -12,6 +12,7 @@ pub mod access;
 pub mod builds;
 pub mod client;
 pub mod console;
+pub mod edits;
 pub mod fake;
 pub mod router;
 pub mod scrape;
@@ -19,6 +20,7 @@ pub mod server;
 pub mod tunnel;
 pub mod wire;
 
+mod actions;
 mod alerts;
 mod checks;
 mod copies;
@@ -39,6 +41,7 @@ mod types;
 mod unknown;
 
 pub use access::{Access, Asker};
+pub use actions::*;
 pub use alerts::*;
 pub use checks::*;
 pub use console::{AttachRequest, ExecRequest, Frame, Frames};

@@ -15,6 +15,7 @@ mod volume_backups;
 mod volumes;
 mod web_addresses;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +62,15 @@ pub fn router(backend: Arc<dyn Backend>, stop: CancellationToken) -> Router {
         .fallback(no_such_endpoint)
         .method_not_allowed_fallback(no_such_endpoint)
         .with_state(shared)
+}
+
+/// Returns each path, and whether browsers may use it. Their sessions have neither a certificate nor the socket.
+pub fn browser_paths() -> BTreeMap<&'static str, bool> {
+    let mut paths = BTreeMap::new();
+    for Route { path, access, .. } in routes() {
+        *paths.entry(path).or_insert(true) &= !matches!(access, Access::Here | Access::Own);
+    }
+    paths
 }
 
 /// All routes and the access that they require.

@@ -12,9 +12,9 @@ pub(super) use self::existing::existing;
 use super::args::{ProjectArgs, ProjectArgsLong};
 use super::errors::{CliError, Outcome};
 use super::{Context, args};
-use crate::api::AppDetail;
+use crate::api::{AppDetail, edits};
 use crate::model::{
-    ContainerAction, ContainerRequest, Deployment, Held, Phase, Revision, ServiceName, signal,
+    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
 };
 
 /// Arguments of all these commands.
@@ -202,7 +202,7 @@ pub(super) async fn restart(
     let found = existing(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     if !args.no_deps {
-        change.names = with_followers(&change.revision, change.names);
+        change.names = edits::with_followers(&change.revision, change.names);
     }
     for (_, deployment) in change.selected() {
         if deployment.held.take().is_none() {
@@ -210,24 +210,6 @@ pub(super) async fn restart(
         }
     }
     change.submit("restart", "restarted", args.chosen, context).await
-}
-
-/// Adds the direct and indirect dependents with `restart: true`, except for stopped ones.
-fn with_followers(revision: &Revision, names: BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
-    let mut all = names;
-    loop {
-        let more = revision.deployments.iter().filter(|(name, deployment)| {
-            let mut on = deployment.depends_on.iter();
-            !all.contains(*name)
-                && deployment.held.is_none()
-                && on.any(|(on, dependency)| dependency.restart && all.contains(on))
-        });
-        let more: Vec<ServiceName> = more.map(|(name, _)| name.clone()).collect();
-        if more.is_empty() {
-            return all;
-        }
-        all.extend(more);
-    }
 }
 
 pub(super) async fn kill(

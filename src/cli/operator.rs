@@ -41,7 +41,7 @@ enum OperatorCommand {
 
 /// A role, on the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum RoleArg {
+pub(super) enum RoleArg {
     /// Can change everything
     Operator,
     /// Can read everything except secrets

@@ -6,7 +6,7 @@ use super::apply::{self, Wait, apply};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, args, project};
-use crate::api::SubmitRequest;
+use crate::api::{SubmitRequest, edits};
 
 /// Restore an older revision of an app
 ///
@@ -42,8 +42,7 @@ pub(super) async fn run(
     let old = client.revision_at(&app, &args.revision).await?;
     let command = format!("rollback to {}", old.sequence);
     let mut revision = project::by(project::opened(&old)?, &command);
-    // The service may have been stopped in that revision.
-    revision.deployments.values_mut().for_each(|deployment| deployment.held = None);
+    edits::start_all(&mut revision);
     let revision = revision.into();
     let preview = client.plan(&revision, true).await?;
     if args.dry_run {

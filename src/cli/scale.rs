@@ -6,11 +6,8 @@ use super::apply::{self, Wait, apply};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, args, project};
-use crate::api::{SubmitRequest, one_of};
-use crate::model::{AskedReplicas, Autoscale, Intent, Replicas, Revision, ServiceName};
-
-/// Maximum number of replicas of a service; more is probably a typo.
-const REPLICAS_MAX: u32 = 10_000;
+use crate::api::{SubmitRequest, edits};
+use crate::model::ServiceName;
 
 /// Set the number of replicas of a service
 ///
@@ -41,14 +38,11 @@ pub(super) async fn run(
     let app = project::app_name(&global.then(args.project))?;
     let client = context.client();
     let current = client.revision(&app).await?;
-    if current.intent != Intent::Run {
-        return Err(CliError::user(format!("app `{app}` is being removed"))
-            .hint("run it again with `muster up`"));
-    }
+    edits::check_running(&current)?;
     let expected = current.id().clone();
     let mut revision = project::by(project::opened(&current)?, "scale");
     for (service, count) in &args.targets {
-        set(&mut revision, service, *count)?;
+        edits::scale(&mut revision, service, *count)?;
         if revision.deployments[&ServiceName::new(service)].autoscale.is_some() {
             let words = format!(
                 "autoscaling of service `{service}` continues from {count} replicas; check it \
@@ -78,66 +72,8 @@ pub(super) fn target(text: &str) -> Result<(String, u32), String> {
     if service.is_empty() {
         return Err(words());
     }
-    if count > REPLICAS_MAX {
-        return Err(format!("a service can have at most {REPLICAS_MAX} replicas"));
-    }
+    edits::check_count(count).map_err(|error| error.message)?;
     Ok((service.to_owned(), count))
-}
-
-/// Sets the number of replicas of a service.
-///
-/// # Errors
-///
-/// If the service does not exist, runs once on each host, or has rules that do not allow the
-/// number.
-pub(super) fn set(revision: &mut Revision, service: &str, count: u32) -> Result<(), CliError> {
-    let Some(deployment) = revision.deployments.get_mut(&ServiceName::new(service)) else {
-        return Err(no_service(revision, service));
-    };
-    if let Some(leader) = &deployment.joins {
-        return Err(CliError::user(format!("service `{service}` cannot be scaled by itself"))
-            .hint(format!("scale `{leader}`, whose network it shares")));
-    }
-    match deployment.replicas {
-        Replicas::Global => Err(CliError::user(format!("service `{service}` cannot be scaled"))
-            .hint("remove `deploy.mode: global`, which runs it once on each host")),
-        Replicas::Count(_) => {
-            // As in Docker Compose, scaling a stopped service starts it.
-            deployment.held = None;
-            if let Some(rules) = &mut deployment.autoscale {
-                return ask(rules, service, count);
-            }
-            let own = ServiceName::new(service);
-            let all = revision.deployments.iter_mut();
-            for (_, deployment) in
-                all.filter(|(name, d)| **name == own || d.joins.as_ref() == Some(&own))
-            {
-                deployment.replicas = Replicas::Count(count);
-                deployment.held = None;
-            }
-            Ok(())
-        }
-    }
-}
-
-/// Makes the autoscaling rules continue from the given number.
-fn ask(rules: &mut Autoscale, service: &str, count: u32) -> Result<(), CliError> {
-    let (min, max) = (rules.min, rules.max);
-    if rules.clamp(count) != count {
-        let words = format!("service `{service}` can have {min} to {max} replicas");
-        return Err(CliError::user(words)
-            .hint("change `min` or `max` of its `x-autoscale`, then `muster up`"));
-    }
-    // The agent sets the number of the request.
-    rules.asked = Some(AskedReplicas { replicas: count, number: 0 });
-    Ok(())
-}
-
-/// Returns the error for a service that the app does not have.
-pub(super) fn no_service(revision: &Revision, service: &str) -> CliError {
-    let known = revision.deployments.keys().map(ServiceName::as_str);
-    CliError::user(format!("app `{}` has no service `{service}`", revision.app))
-        .hint(one_of(service, known))
 }
 
 #[cfg(test)]

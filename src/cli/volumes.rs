@@ -7,8 +7,9 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::format::{self, Format};
 use super::show::Column;
-use super::{Context, printer, project, scale, show};
+use super::{Context, printer, project, show};
 use crate::api::ReplicaView;
+use crate::api::edits;
 use crate::model::{Deployment, ServiceName, VolumeSpec};
 
 /// List the named volumes of an app
@@ -50,7 +51,7 @@ pub(super) async fn run(
     let revision = client.revision(&app).await?;
     let wanted: Vec<ServiceName> = args.services.iter().map(ServiceName::new).collect();
     if let Some(unknown) = wanted.iter().find(|name| revision.deployment(name).is_none()) {
-        return Err(scale::no_service(&revision, unknown.as_str()));
+        return Err(edits::no_service(&revision, unknown.as_str()).into());
     }
     let replicas = client.app(&app).await?.replicas;
     let uses = |deployment: &Deployment, key: &str| deployment.volumes().contains(key);

@@ -6,9 +6,9 @@ use super::args::ProjectArgs;
 use super::errors::CliError;
 use super::exits::OnExit;
 use super::project::Translated;
-use super::{Context, build, folders, one_host, project, scale};
+use super::{Context, build, folders, one_host, project};
 use crate::api::client::Client;
-use crate::api::{PlanPreview, Refusal};
+use crate::api::{PlanPreview, Refusal, edits};
 use crate::model::{
     ContainerAction, ContainerRequest, Deployment, Held, Hold, Intent, RestartPolicy, Revision,
     SealedRevision, ServiceName,
@@ -242,7 +242,7 @@ impl Wanted {
         manner.start_stopped(&mut revision);
         for (service, count) in &manner.scale {
             let held = revision.hold(&ServiceName::new(service));
-            scale::set(&mut revision, service, *count)?;
+            edits::scale(&mut revision, service, *count)?;
             if let Some(deployment) = revision.deployments.get_mut(&ServiceName::new(service)) {
                 deployment.held = held;
             }
@@ -266,7 +266,7 @@ fn closure(
         let Some(deployment) = revision.deployments.get(&name) else {
             // An optional dependency can be missing, but a selected service cannot.
             if services.iter().any(|service| service == name.as_str()) {
-                return Err(scale::no_service(revision, name.as_str()));
+                return Err(edits::no_service(revision, name.as_str()).into());
             }
             continue;
         };

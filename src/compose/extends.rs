@@ -169,7 +169,7 @@ impl Loader<'_> {
 
     fn load_extended(&mut self, path: &Path, scope: &Scope, at: Span) -> Option<Node> {
         let name = display_name(path, self.working_directory);
-        if !path.is_file() {
+        if !self.report.is_sealed() && !path.is_file() {
             let message = format!("cannot read `{name}`: no such file");
             drop(self.report.error(at, message));
             return None;

@@ -148,7 +148,7 @@ fn add_env_files(
     if files.is_empty() {
         let disabled = environment.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|v| is_true(v));
         let default = directory.join(".env");
-        if !disabled && default.is_file() {
+        if !disabled && !report.is_sealed() && default.is_file() {
             files.push(default);
         }
     }

@@ -67,7 +67,7 @@ impl Loader<'_> {
         };
         let mut env_files: Vec<PathBuf> =
             texts("env_file").iter().filter(|f| *f != "/dev/null").map(|f| base.path(f)).collect();
-        if item.get("env_file").is_none() {
+        if item.get("env_file").is_none() && !self.report.is_sealed() {
             env_files.extend(Some(directory.join(".env")).filter(|file| file.is_file()));
         }
         let working = self.working_directory;
@@ -79,7 +79,7 @@ impl Loader<'_> {
         let mut parsed = Vec::with_capacity(paths.len());
         for path in paths {
             let name = display_name(&path, working);
-            if !path.is_file() {
+            if !self.report.is_sealed() && !path.is_file() {
                 let message = format!("cannot read `{name}`: no such file");
                 drop(self.report.error(item.at, message));
                 return None;

@@ -161,6 +161,20 @@ pub fn load(options: &LoadOptions) -> Result<Loaded, Failed> {
     load_by(options, Loader::new(options))
 }
 
+/// Why a sealed project cannot read a file.
+pub const SEALED: &str = "only the Compose file itself is available here";
+
+/// Loads a project from [`LoadOptions::stdin`] without access to any file. This is for text from users who may not read
+/// the files of this machine.
+///
+/// # Errors
+/// As [`load`]. Every reference to a required file is an error.
+pub fn load_sealed(options: &LoadOptions) -> Result<Loaded, Failed> {
+    let mut loader = Loader::new(options);
+    loader.report.seal();
+    load_by(options, loader)
+}
+
 fn load_by(options: &LoadOptions, mut loader: Loader<'_>) -> Result<Loaded, Failed> {
     let loaded = run(options, &mut loader);
     match loaded.filter(|_| !loader.report.failed()) {
@@ -300,6 +314,7 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
         return None;
     }
     project.name = name;
+    project.is_sealed = loader.report.is_sealed();
     project.environment = found.environment;
     project.working_dir = found.directory;
     project.compose_files = std::mem::take(&mut loader.compose_files);

@@ -102,9 +102,14 @@ impl Report {
         self.sealed = true;
     }
 
+    /// Returns true if files cannot be read. Callers must not reveal whether one exists.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.sealed
+    }
+
     /// Reads a file and adds it as a source.
     pub(crate) fn read_source(&mut self, path: &Path, name: &str) -> Option<(u32, Arc<str>)> {
-        let read = if self.sealed { Err("files are sealed".into()) } else { read_limited(path) };
+        let read = if self.sealed { Err(super::SEALED.into()) } else { read_limited(path) };
         match read {
             Ok(bytes) => self.add_source(name, bytes),
             Err(reason) => {

@@ -87,7 +87,11 @@ impl Reader<'_> {
         // The path is relative if paths were not resolved.
         let path = &self.working.join(&file.path);
         let shown = display_name(path, self.working);
-        if !path.exists() {
+        let is_sealed = self.report.is_sealed();
+        if is_sealed && !file.required {
+            return;
+        }
+        if !is_sealed && !path.exists() {
             if file.required {
                 let error = self.report.error(at, format!("file `{shown}` does not exist"));
                 drop(error.hint("create it, or set `required: false` for it"));

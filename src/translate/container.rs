@@ -143,7 +143,7 @@ fn security_opt(scope: &mut Scope<'_>) -> Vec<String> {
 }
 
 fn seccomp(scope: &Scope<'_>, file: &str) -> Result<String, String> {
-    let bytes = contents::read(&scope.project.working_dir.join(file))?;
+    let bytes = contents::read_for(scope.project, &scope.project.working_dir.join(file))?;
     let profile: Result<serde_json::Value, _> = serde_json::from_slice(&bytes);
     profile.map(|json| json.to_string()).map_err(|error| format!("`{file}` is not JSON: {error}"))
 }

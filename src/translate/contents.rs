@@ -4,8 +4,19 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use muster_compose::SEALED;
+use muster_compose::project::Project;
+
 /// Maximum size of a file in bytes. Every copy of the revision contains it. Docker Swarm allows half of this.
 const CONTENT_MAX: u64 = 1 << 20;
+
+/// Reads a file that a project names, unless the project is sealed.
+pub(super) fn read_for(project: &Project, path: &Path) -> Result<Vec<u8>, String> {
+    if project.is_sealed {
+        return Err(format!("cannot read `{}`: {SEALED}", path.display()));
+    }
+    read(path)
+}
 
 /// Reads a file of at most [`CONTENT_MAX`] bytes. Returns the reason if that fails.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {

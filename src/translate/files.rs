@@ -4,7 +4,7 @@ use std::path::Path;
 
 use data_encoding::BASE64;
 
-use super::contents::read;
+use super::contents::read_for;
 use super::in_use::InUse;
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};
@@ -54,7 +54,7 @@ fn file(
     let content = match &external {
         // The agent that accepts the revision adds the content.
         Some(_) => Ok(Vec::new()),
-        None => content_of(scope.project, object, read),
+        None => content_of(scope.project, object, |path| read_for(scope.project, path)),
     };
     let content = match content {
         Ok(content) => content,

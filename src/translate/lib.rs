@@ -160,7 +160,7 @@ fn translate_from(project: &Project, context: &Context, checkout: Option<&str>) 
     let mut builds = Vec::new();
     let mut deployments = BTreeMap::new();
     let mut project_files = ProjectFiles::new(project, context.remote, checkout);
-    let (changed, folders) = match context.remote {
+    let (changed, folders) = match context.remote && !project.is_sealed {
         true => folders::convert(project, checkout, &mut project_files, &mut notes),
         false => (Cow::Borrowed(project), Vec::new()),
     };

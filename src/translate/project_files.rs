@@ -62,7 +62,7 @@ impl ProjectFiles {
                 Some(root) => is_within(&source, root),
                 None => source != folder && is_within(&source, &folder),
             };
-            (!is_inside || !is_read(&mount, &source, remote)).then_some(source)
+            (project.is_sealed || !is_inside || !is_read(&mount, &source, remote)).then_some(source)
         });
         Self { remote, written: written.collect(), known: BTreeMap::new(), room: ALL_MAX }
     }

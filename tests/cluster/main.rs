@@ -48,6 +48,7 @@ mod repositories;
 mod scaling;
 mod secrets;
 mod seeing;
+mod sessions;
 mod single;
 mod sites;
 mod snapshots;

@@ -49,20 +49,21 @@ pub(super) fn sign(
     host: &str,
     now: WallSeconds,
 ) -> Result<Certificate, String> {
-    let pair = sign_pair(authority, host, now).map_err(|error| error.to_string())?;
+    let pair = sign_pair(authority, &[host.to_owned()], now).map_err(|error| error.to_string())?;
     x509::read(pair, None)
 }
 
-fn sign_pair(
+/// Signs one certificate for several host names or addresses.
+pub(super) fn sign_pair(
     authority: &LocalAuthority,
-    host: &str,
+    hosts: &[String],
     now: WallSeconds,
 ) -> Result<model::KeyPair, rcgen::Error> {
     let issuer = KeyPair::from_pem(&authority.pair.key)?;
     let issuer = Issuer::new(authority_params(&authority.subject), issuer);
     // Addresses are written in brackets in URLs, but not in certificates.
-    let host = host.trim_matches(['[', ']']).to_owned();
-    let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(vec![host])?);
+    let hosts: Vec<_> = hosts.iter().map(|host| host.trim_matches(['[', ']']).to_owned()).collect();
+    let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(hosts)?);
     params.distinguished_name = named("muster");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::authority;
 use super::orders::Orders;
 use super::stored::{self, Stored, Texts, texts};
+use super::{authority, local};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::api::ApiError;
@@ -199,7 +199,7 @@ impl<E: Engine> Rounds<E> {
         let is_missing = self.stored.missing.contains(&stored::authority());
         let is_due = !is_missing && authority::is_due(authority, now);
         if orders && !lacking.is_empty() && is_due {
-            self.create_authority(now).await?;
+            local::create_authority(&self.agent, &self.cluster).await?;
         }
         let local = self.sign(&lacking, now);
         let all = needed.iter().filter_map(|(host, visibility)| {
@@ -212,17 +212,6 @@ impl<E: Engine> Rounds<E> {
             self.cluster.ingress.certify(all.clone()).await.map_err(ApiError::cluster)?;
             self.served = all;
         }
-        Ok(())
-    }
-
-    /// Creates the cluster's authority. All hosts use it from the next round on.
-    async fn create_authority(&self, now: WallSeconds) -> Result<(), ApiError> {
-        let created = authority::create(self.cluster.identity.cluster(), now);
-        let created = created
-            .map_err(|error| ApiError::cluster(format!("cannot create an authority: {error}")))?;
-        let name = stored::authority();
-        self.agent.write_stored(&self.cluster, name, Some(&created), |_| true).await?;
-        tracing::info!("created the cluster's authority for web addresses");
         Ok(())
     }
 

@@ -239,7 +239,7 @@ fn sockets() -> Result<Vec<OwnedFd>, String> {
 }
 
 /// Opens a port on all addresses of both families, or of one if the host lacks the other.
-fn socket(port: u16) -> io::Result<OwnedFd> {
+pub(in crate::agent) fn socket(port: u16) -> io::Result<OwnedFd> {
     let bind = |family, address: SocketAddr| {
         let flags = SocketFlags::CLOEXEC;
         let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;

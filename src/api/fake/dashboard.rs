@@ -1,6 +1,35 @@
-//! Settings and sessions of the dashboard.
+//! The fake agent serves no dashboard. Tests of sessions use real agents.
+
+use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::Dashboard;
+use crate::api::{
+    ApiError, Asker, Dashboard, DashboardSettings, DashboardView, Link, LinkRequest, StoredChanged,
+};
 
-impl Dashboard for FakeBackend {}
+fn unsupported<T>() -> Result<T, ApiError> {
+    Err(ApiError::user("the fake agent serves no dashboard"))
+}
+
+#[async_trait]
+impl Dashboard for FakeBackend {
+    async fn dashboard(&self) -> Result<DashboardView, ApiError> {
+        Ok(DashboardView::default())
+    }
+
+    async fn set_dashboard(
+        &self,
+        _: &Asker,
+        _: Option<DashboardSettings>,
+    ) -> Result<StoredChanged, ApiError> {
+        unsupported()
+    }
+
+    async fn create_link(&self, _: &Asker, _: LinkRequest) -> Result<Link, ApiError> {
+        unsupported()
+    }
+
+    async fn revoke_sessions(&self, _: &Asker, _: &str) -> Result<StoredChanged, ApiError> {
+        unsupported()
+    }
+}

@@ -1,7 +1,88 @@
-//! Settings and sessions of the dashboard.
+//! Settings and sessions of the dashboard, and the changes of apps that it requests.
 
-use super::Route;
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use axum::routing::{get, post};
+
+use super::{Access, Asker_, Route, Shared_, json, with_body};
+use crate::api::actions::Draft;
+use crate::api::{
+    ActionPreview, ApiError, AppAction, ApplyAction, ErrorKind, Named, PlanQuery, SubmitRequest,
+};
+use crate::model::{AppName, Intent};
 
 pub(super) fn routes() -> Vec<Route> {
-    Vec::new()
+    let route = |access, path, handler| Route { path, access, handler };
+    vec![
+        route(Access::Look, "/v1/dashboard", get(show)),
+        route(Access::Change, "/v1/dashboard/enable", post(enable)),
+        route(Access::Change, "/v1/dashboard/disable", post(disable)),
+        // Everybody may sign in as themselves.
+        route(Access::Any, "/v1/dashboard/link", post(link)),
+        route(Access::Change, "/v1/dashboard/revoke", post(revoke)),
+        route(Access::ChangeApp, "/v1/apps/{app}/preview", post(preview)),
+        route(Access::ChangeApp, "/v1/apps/{app}/apply", post(apply)),
+    ]
+}
+
+async fn show(State(s): Shared_) -> Response {
+    json(s.backend.dashboard().await)
+}
+
+async fn enable(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |settings| s.backend.set_dashboard(&asker, Some(settings)).await).await
+}
+
+async fn disable(State(s): Shared_, Extension(asker): Asker_) -> Response {
+    json(s.backend.set_dashboard(&asker, None).await)
+}
+
+async fn link(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.create_link(&asker, request).await).await
+}
+
+async fn revoke(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |Named { name }| s.backend.revoke_sessions(&asker, &name).await).await
+}
+
+async fn preview(
+    State(s): Shared_,
+    Extension(asker): Asker_,
+    Path(app): Path<String>,
+    body: Body,
+) -> Response {
+    with_body(body, async |action: AppAction| {
+        let draft = action.draft(&*s.backend, &AppName::new(app)).await?;
+        let Draft { problems, request, restarts } = draft;
+        let Some(SubmitRequest { revision, retry, .. }) = request else {
+            return Ok(ActionPreview { problems, plan: None });
+        };
+        let mut plan = s.backend.plan(&asker, revision, PlanQuery { retry, folder: None }).await?;
+        plan.changes.extend(restarts);
+        Ok(ActionPreview { problems, plan: Some(plan) })
+    })
+    .await
+}
+
+async fn apply(
+    State(s): Shared_,
+    Extension(asker): Asker_,
+    Path(app): Path<String>,
+    body: Body,
+) -> Response {
+    with_body(body, async |ApplyAction { action, expected }| {
+        let app = AppName::new(app);
+        let request = action.draft(&*s.backend, &app).await?.into_request()?;
+        // A submit without `expected` replaces any revision, but this plan was for a new app.
+        let exists = async || s.backend.revision(&app).await.is_ok_and(|r| r.intent == Intent::Run);
+        if expected.is_none() && exists().await {
+            let message = format!("app `{app}` has changed since its plan was shown");
+            let hint = Some("request a new plan, and pass its `from` as `expected`".to_owned());
+            return Err(ApiError { kind: ErrorKind::Conflict, message, hint });
+        }
+        s.backend.submit(&asker, SubmitRequest { expected, ..request }).await
+    })
+    .await
 }

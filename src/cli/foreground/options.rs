@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::api::LogsQuery;
+use crate::api::edits;
 use crate::cli::errors::CliError;
 use crate::cli::exits::OnExit;
 use crate::cli::logs::{Output, Prefixes, Style};
-use crate::cli::{Context, lifecycle, printer, scale};
+use crate::cli::{Context, lifecycle, printer};
 use crate::model::{ReplicaId, Replicas, Revision, ServiceName};
 
 const HEADING: &str = "Output options";
@@ -91,7 +92,7 @@ impl OutputArgs {
     ) -> Result<BTreeSet<ServiceName>, CliError> {
         for name in self.attach.iter().chain(&self.exit_code_from) {
             if !revision.deployments.contains_key(&ServiceName::new(name)) {
-                return Err(scale::no_service(revision, name));
+                return Err(edits::no_service(revision, name).into());
             }
         }
         let chosen = if self.attach.is_empty() { selected } else { &self.attach };

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Chosen, ask, with_followers};
-use crate::api::SubmitRequest;
+use super::Chosen;
+use crate::api::{SubmitRequest, edits};
 use crate::cli::apply::{Wait, apply};
 use crate::cli::args::ProjectArgs;
 use crate::cli::errors::{CliError, Outcome};
-use crate::cli::{Context, follow, project, scale, show};
+use crate::cli::{Context, follow, project, show};
 use crate::model::{
-    AppName, ContainerAction, Deployment, Held, Hold, Intent, Revision, RevisionId, SealedRevision,
-    ServiceName,
+    AppName, Deployment, Held, Hold, Revision, RevisionId, SealedRevision, ServiceName,
 };
 
 /// A change to the current revision of an app.
@@ -52,23 +51,7 @@ impl Change {
     ///
     /// If the app is not running, or does not have one of the services.
     pub(super) fn select(current: &SealedRevision, services: &[String]) -> Result<Self, CliError> {
-        if current.intent != Intent::Run {
-            return Err(CliError::user(format!("app `{}` is being removed", current.app))
-                .hint("run it again with `muster up`"));
-        }
-        let names: BTreeSet<ServiceName> = match services {
-            [] => current.deployments.keys().cloned().collect(),
-            some => some.iter().map(ServiceName::new).collect(),
-        };
-        for name in &names {
-            if current.jobs.contains_key(name) {
-                return Err(CliError::user(format!("`{name}` is a job and not a service"))
-                    .hint("manage its runs with `muster job`"));
-            }
-            if !current.deployments.contains_key(name) {
-                return Err(scale::no_service(current, name.as_str()));
-            }
-        }
+        let names = edits::select(current, services)?;
         let expected = current.id().clone();
         let revision = project::by(project::opened(current)?, "");
         Ok(Self { revision, expected, names })
@@ -114,10 +97,7 @@ impl Change {
     ///
     /// If the agent returns an error.
     pub(in crate::cli) async fn restart(mut self, context: &Context) -> Result<(), CliError> {
-        self.names = with_followers(&self.revision, self.names);
-        for (_, deployment) in self.selected().filter(|(_, one)| one.held.is_none()) {
-            ask(deployment, ContainerAction::restart(None));
-        }
+        edits::restart(&mut self.revision, self.names.clone());
         context.client().submit(&self.request("restart")).await?;
         Ok(())
     }

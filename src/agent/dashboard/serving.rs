@@ -1,0 +1,102 @@
+//! Runs the dashboard's server while it is enabled, and renews its certificate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use super::sessions::StoredSessions;
+use super::stored::Settings;
+use crate::agent::certificates::local;
+use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
+use crate::agent::ingress;
+use crate::api::ApiError;
+use crate::dashboard::server::{self, Tls};
+use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::supervisor::Supervisor;
+
+/// Interval between checks of the settings.
+const LOOK: Duration = Duration::from_secs(1);
+/// The certificate is renewed this often, in seconds. It is valid for much longer.
+const RENEWAL: u64 = 24 * 3600;
+
+/// Follows the settings until the host leaves its cluster.
+pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+    let (agent, own) = (agent.clone(), Arc::clone(cluster));
+    cluster.supervisor.spawn_until_stop("dashboard settings", async move {
+        let (mut server, mut logged) = (None, None);
+        loop {
+            let problem = reconcile(&agent, &own, &mut server).await.err().map(|e| e.to_string());
+            if let Some(problem) = problem.as_ref().filter(|_| problem != logged) {
+                tracing::warn!(problem, "cannot serve the dashboard");
+            }
+            logged = problem;
+            tokio::time::sleep(LOOK).await;
+        }
+    });
+}
+
+/// Opens a port on all addresses.
+pub(super) fn listen(port: u16) -> Result<TcpListener, ApiError> {
+    let open = || {
+        let listener = std::net::TcpListener::from(ingress::socket(port)?);
+        listener.set_nonblocking(true)?;
+        TcpListener::from_std(listener)
+    };
+    open().map_err(|error| {
+        ApiError::user(format!("cannot listen on TCP port {port}: {error}"))
+            .hint("choose another port with `--port`")
+    })
+}
+
+/// What a certificate is made for. A change requires a new one.
+#[derive(PartialEq, Eq)]
+struct Subject {
+    names: Vec<String>,
+    day: u64,
+}
+
+/// A running server.
+struct Server {
+    port: u16,
+    subject: Subject,
+    tls: watch::Sender<Tls>,
+    tasks: Supervisor,
+}
+
+async fn reconcile<E: Engine>(
+    agent: &Agent<E>,
+    cluster: &Cluster<E>,
+    server: &mut Option<Server>,
+) -> Result<(), ApiError> {
+    let read = |core: &Core| Some((Settings::of(core.state())?.served, core.facts().address.ip()));
+    let wanted = cluster.core.look(read).await?;
+    let port = wanted.as_ref().map(|(settings, _)| settings.port);
+    if let Some(old) = server.take_if(|old| Some(old.port) != port) {
+        old.tasks.stop().await;
+    }
+    let Some((settings, address)) = wanted else { return Ok(()) };
+    let names = [vec![address.to_string(), cluster.settings.name.clone()], settings.names].concat();
+    let subject = Subject { names, day: cluster.core.now().wall.0 / RENEWAL };
+    let certify =
+        async || Tls::new(&local::sign(cluster, &subject.names).await?).map_err(ApiError::cluster);
+    match server {
+        Some(server) if server.subject == subject => {}
+        Some(server) => {
+            server.tls.send_replace(certify().await?);
+            server.subject = subject;
+        }
+        None => {
+            let listener = listen(settings.port)?;
+            let (tls, current) = watch::channel(certify().await?);
+            let tasks = cluster.supervisor.part();
+            server::serve(listener, Some(current), Arc::new(StoredSessions::new(agent)), &tasks);
+            tracing::info!(port = settings.port, "serving the dashboard");
+            *server = Some(Server { port: settings.port, subject, tls, tasks });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! Changes of an app for clients that cannot build a revision themselves, such as the dashboard. The agent builds it.
+
+mod editor;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Action, ApiError, Backend, Change, PlanPreview, SubmitRequest, edits};
+use crate::model::{AppName, HostId, Origin, Revision, RevisionId, SealedRevision, WallSeconds};
+
+/// A change of an app.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub enum AppAction {
+    /// Like `muster restart`, but stopped services stay stopped.
+    Restart {
+        /// The services; empty means all.
+        #[serde(default)]
+        services: Vec<String>,
+    },
+    /// Like `muster scale`.
+    Scale {
+        /// The service.
+        service: String,
+        /// Its number of replicas.
+        replicas: u32,
+    },
+    /// Like `muster rollback`.
+    Rollback {
+        /// A number in the history, the start of an id, or `previous`.
+        revision: String,
+    },
+    /// Like `muster up`, for a Compose file that needs no other files.
+    Deploy {
+        /// Text of the Compose file.
+        compose: String,
+        /// Variables, in the format of `.env`.
+        #[serde(default)]
+        env: String,
+    },
+}
+
+/// A request to apply a change whose plan the user has seen.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApplyAction {
+    /// The change.
+    #[serde(flatten)]
+    pub action: AppAction,
+    /// `from` of the plan. If the app has changed since, the request fails with `conflict`.
+    #[serde(default)]
+    pub expected: Option<RevisionId>,
+}
+
+/// What a change would do.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ActionPreview {
+    /// What `muster check` reports about the Compose file.
+    pub problems: Vec<FileProblem>,
+    /// The plan, unless a problem is an error.
+    pub plan: Option<PlanPreview>,
+}
+
+/// A message about a Compose file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileProblem {
+    /// How serious it is.
+    pub severity: ProblemSeverity,
+    /// The message.
+    pub message: String,
+    /// What the user can do.
+    pub hint: Option<String>,
+    /// Line in the Compose file, from 1.
+    pub line: Option<u32>,
+    /// Column in characters, from 1.
+    pub column: Option<u32>,
+}
+
+/// How serious a [`FileProblem`] is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemSeverity {
+    /// The file cannot be deployed.
+    Error,
+    /// A part of the file has no effect, or is probably a mistake.
+    Warning,
+    /// A key works with a difference, or needs something from the user.
+    Note,
+}
+
+/// The result of an action, before it is planned or submitted.
+pub(super) struct Draft {
+    pub(super) problems: Vec<FileProblem>,
+    /// `None` if a problem is an error.
+    pub(super) request: Option<SubmitRequest>,
+    /// Changes that a plan does not list, because no container is replaced.
+    pub(super) restarts: Vec<Change>,
+}
+
+impl AppAction {
+    /// Builds the revision. Changes nothing.
+    pub(super) async fn draft(
+        self,
+        backend: &dyn Backend,
+        app: &AppName,
+    ) -> Result<Draft, ApiError> {
+        let mut restarts = Vec::new();
+        let request = match self {
+            Self::Deploy { compose, env } => {
+                let (problems, revision) = editor::translate(app, compose, env).await?;
+                let request = revision.map(|revision| request(revision, None, "up").retrying());
+                return Ok(Draft { problems, request, restarts });
+            }
+            Self::Restart { services } => {
+                let current = backend.revision(app).await?;
+                let mut revision = open(&current)?;
+                for service in edits::restart(&mut revision, edits::select(&current, &services)?) {
+                    restarts.push(Change {
+                        action: Action::Replace,
+                        subject: format!("service {service}"),
+                        host: String::new(),
+                        reason: "its containers restart".to_owned(),
+                        reload: false,
+                    });
+                }
+                let command = format!("restart {}", services.join(" "));
+                request(revision, Some(&current), command.trim_end())
+            }
+            Self::Scale { service, replicas } => {
+                let current = backend.revision(app).await?;
+                edits::check_running(&current)?;
+                let mut revision = open(&current)?;
+                edits::scale(&mut revision, &service, replicas)?;
+                request(revision, Some(&current), "scale")
+            }
+            Self::Rollback { revision } => {
+                let old = backend.revision_at(app, &revision).await?;
+                let mut revision = open(&old)?;
+                edits::start_all(&mut revision);
+                request(revision, None, &format!("rollback to {}", old.sequence)).retrying()
+            }
+        };
+        Ok(Draft { problems: Vec::new(), request: Some(request), restarts })
+    }
+}
+
+impl Draft {
+    /// Returns the request, or the first error in the Compose file.
+    pub(super) fn into_request(self) -> Result<SubmitRequest, ApiError> {
+        self.request.ok_or_else(|| {
+            let Some(FileProblem { message, hint, line, .. }) = self.problems.first() else {
+                return ApiError::user("invalid Compose file");
+            };
+            let place = line.map(|line| format!("line {line}: ")).unwrap_or_default();
+            ApiError::user(format!("{place}{message}")).hint_if(hint.clone())
+        })
+    }
+}
+
+fn open(sealed: &SealedRevision) -> Result<Revision, ApiError> {
+    sealed.open().map_err(|error| {
+        ApiError::user(format!("app `{}` cannot be changed from here: {error}", sealed.app))
+            .hint("update muster on this host, then repeat")
+    })
+}
+
+fn request(revision: Revision, base: Option<&SealedRevision>, command: &str) -> SubmitRequest {
+    let origin = origin(revision.origin.host.clone(), command);
+    let expected = base.map(|base| base.id().clone());
+    SubmitRequest::new(Revision { origin, ..revision }, expected, command)
+}
+
+fn origin(host: HostId, command: &str) -> Origin {
+    let at = WallSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
+    Origin { host, command: command.to_owned(), at, by: None, asked: None }
+}

@@ -1,0 +1,219 @@
+//! Checks and translates a Compose file that arrives as text. Its author may have no access to this host, so the text
+//! can read neither its files nor the agent's environment.
+
+use std::path::PathBuf;
+
+use tokio::sync::Semaphore;
+
+use super::{FileProblem, ProblemSeverity};
+use crate::api::ApiError;
+use crate::compose::{self, Diagnostic, LoadOptions, Loaded, Location, Severity};
+use crate::model::{AppName, HostId, MountSource, Revision, WallSeconds, is_within};
+use crate::translate::{self, Note, Places, Translation, Verdict};
+
+/// Maximum size of the file and its variables together, in bytes.
+const TEXT_MAX: usize = 1 << 20;
+/// Stands in for the project folder, so that relative paths can be recognized.
+const FOLDER: &str = "/project-folder";
+
+/// Allows one translation at a time, since a large one takes a core and some memory.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+/// The problems of a file, most serious first, and its revision if none of them is an error.
+type Checked = (Vec<FileProblem>, Option<Revision>);
+
+/// Translates a file with its variables.
+pub(super) async fn translate(
+    app: &AppName,
+    compose: String,
+    env: String,
+) -> Result<Checked, ApiError> {
+    if compose.len() + env.len() > TEXT_MAX {
+        return Err(ApiError::user("the Compose file and its variables are larger than 1 MiB")
+            .hint("deploy it with `muster up`"));
+    }
+    let (app, turn) = (app.clone(), TURN.acquire().await);
+    let work = move || {
+        let _turn = turn;
+        check(&app, compose, &env)
+    };
+    let checked = tokio::task::spawn_blocking(work).await;
+    checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))
+}
+
+fn check(app: &AppName, text: String, env: &str) -> Checked {
+    let environment = match compose::read_variables(env, &|_| None) {
+        Ok(variables) => variables,
+        Err(reason) => {
+            let message = format!("invalid variables: {reason}");
+            return (vec![problem(ProblemSeverity::Error, message, None, None)], None);
+        }
+    };
+    let options = LoadOptions {
+        files: vec![PathBuf::from("-")],
+        project_name: Some(app.to_string()),
+        environment,
+        working_directory: PathBuf::from(FOLDER),
+        stdin: Some(text.into_bytes()),
+        ..LoadOptions::default()
+    };
+    let (mut problems, revision) = match compose::load_sealed(&options) {
+        Ok(loaded) => translated(&loaded),
+        Err(failed) => (failed.diagnostics.iter().map(diagnosed).collect(), None),
+    };
+    problems.sort_by_key(|problem| (problem.severity, problem.line));
+    let is_valid = problems.iter().all(|problem| problem.severity != ProblemSeverity::Error);
+    (problems, revision.filter(|_| is_valid))
+}
+
+fn translated(loaded: &Loaded) -> Checked {
+    // The agent sets the host when the revision is submitted.
+    let context = translate::Context {
+        host: HostId::new(""),
+        remote: false,
+        command: String::new(),
+        at: WallSeconds(0),
+    };
+    let translation = translate::translate(&loaded.project, &context);
+    let places = Places::of(loaded);
+    let missing = missing_files(loaded, &translation);
+    let notes = translation.refusals.iter().chain(&missing).chain(&translation.notes);
+    let notes = notes.filter(|note| note.verdict != Verdict::Done || note.remedy.is_some());
+    let notes = notes.map(|note| noted(note, places.find(&note.path)));
+    let problems = loaded.warnings.iter().map(diagnosed).chain(notes).collect();
+    (problems, Some(translation.revision))
+}
+
+/// Reports builds and mounts that need a project folder.
+fn missing_files(loaded: &Loaded, translation: &Translation) -> Vec<Note> {
+    let note = |path, verdict, reason: &str, remedy: &str| Note {
+        path,
+        verdict,
+        reason: format!("{reason}: {}", compose::SEALED),
+        remedy: Some(format!("{remedy}, or deploy the project with `muster up`")),
+    };
+    let mut notes = Vec::new();
+    for build in &translation.builds {
+        let service = loaded.project.services.get(&build.service);
+        let section = if service.is_some() { "services" } else { "jobs" };
+        let has_image = service.is_some_and(|service| service.image.is_some());
+        let verdict = if has_image { Verdict::Ignored } else { Verdict::Refused };
+        let path = format!("{section}.{}.build", build.service);
+        notes.push(note(path, verdict, "no image can be built", "use only `image`"));
+    }
+    for (service, deployment) in translation.revision.all_deployments() {
+        let is_relative = |source: &MountSource| match source {
+            MountSource::Bind { path, .. } => is_within(path, FOLDER),
+            MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
+                false
+            }
+        };
+        if deployment.mounts().any(|mount| is_relative(&mount.source)) {
+            let path = format!("services.{service}.volumes");
+            let remedy = "use a named volume or `configs` with `content`";
+            notes.push(note(path, Verdict::Refused, "a relative path cannot be mounted", remedy));
+        }
+    }
+    notes
+}
+
+fn noted(note: &Note, location: Option<&Location>) -> FileProblem {
+    let Note { path, verdict, reason, remedy } = note;
+    let (severity, message) = match verdict {
+        Verdict::Refused => (ProblemSeverity::Error, format!("`{path}` cannot be run: {reason}")),
+        Verdict::Ignored => (ProblemSeverity::Warning, format!("`{path}` is ignored: {reason}")),
+        Verdict::Approximated | Verdict::Done => {
+            (ProblemSeverity::Note, format!("`{path}`: {reason}"))
+        }
+    };
+    problem(severity, message, remedy.clone(), location)
+}
+
+fn diagnosed(diagnostic: &Diagnostic) -> FileProblem {
+    let severity = match diagnostic.severity {
+        Severity::Error => ProblemSeverity::Error,
+        Severity::Warning => ProblemSeverity::Warning,
+    };
+    // A file that cannot be read has no location of its own.
+    let named = diagnostic.related.first().map(|related| &related.location);
+    let location = diagnostic.location.as_ref().or(named);
+    problem(severity, diagnostic.message.clone(), diagnostic.hint.clone(), location)
+}
+
+fn problem(
+    severity: ProblemSeverity,
+    message: String,
+    hint: Option<String>,
+    location: Option<&Location>,
+) -> FileProblem {
+    let message = message.replace(&format!("`{FOLDER}/"), "`./");
+    let (line, column) = location.map(|at| (at.line, at.column)).unzip();
+    FileProblem { severity, message, hint, line, column }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WEB: &str = "services:\n  web:\n    image: nginx\n";
+
+    fn checked(more: &str, env: &str) -> Checked {
+        check(&AppName::new("shop"), format!("{WEB}{more}"), env)
+    }
+
+    #[test]
+    fn variables_come_from_the_request_and_not_from_the_agent() {
+        let (problems, revision) =
+            checked("    command: [echo, '${GREETING}', '${PATH}']\n", "GREETING=hello");
+        let revision = serde_json::to_string(&revision.unwrap()).unwrap();
+        assert!(revision.contains(r#"["echo","hello",""]"#), "{revision}");
+        assert!(problems[0].message.contains("PATH") && problems[0].line == Some(4));
+    }
+
+    #[test]
+    fn files_of_the_host_are_not_read_and_their_existence_is_not_revealed() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("private");
+        for more in [
+            "    env_file: FILE\n",
+            "    label_file: FILE\n",
+            "    extends: { file: FILE, service: other }\n",
+            "    security_opt: ['seccomp=FILE']\n",
+            "    secrets: [key]\nsecrets:\n  key: { file: FILE }\n",
+            "    configs: [key]\nconfigs:\n  key: { file: FILE }\n",
+            "include: [FILE]\n",
+        ] {
+            let more = more.replace("FILE", file.to_str().unwrap());
+            let (without, _) = checked(&more, "");
+            std::fs::write(&file, "{}").unwrap();
+            let (problems, revision) = checked(&more, "");
+            std::fs::remove_file(&file).unwrap();
+            assert_eq!((&problems, revision), (&without, None), "{more}");
+            assert!(problems[0].message.contains(compose::SEALED), "{problems:?}");
+            assert!(problems[0].line.is_some(), "{problems:?}");
+        }
+    }
+
+    #[test]
+    fn variables_cannot_name_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("private");
+        std::fs::write(&file, "KEY=secret").unwrap();
+        let (problems, revision) = checked("", &format!("COMPOSE_ENV_FILES={}", file.display()));
+        assert!(revision.is_none() && problems[0].message.contains(compose::SEALED));
+    }
+
+    #[test]
+    fn what_needs_a_project_folder_is_reported() {
+        for (more, severity, words) in [
+            ("    volumes: ['./data:/data']\n", ProblemSeverity::Error, "relative path"),
+            ("    build: .\n", ProblemSeverity::Warning, "no image can be built"),
+            ("  api:\n    build: .\n", ProblemSeverity::Error, "no image can be built"),
+        ] {
+            let (problems, revision) = checked(more, "");
+            assert_eq!(problems[0].severity, severity, "{problems:?}");
+            assert!(problems[0].message.contains(words), "{problems:?}");
+            assert_eq!(revision.is_none(), severity == ProblemSeverity::Error);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Changes to the revision of a running app that the command line and the dashboard share. Pure.
+
+use std::collections::BTreeSet;
+
+use super::{ApiError, one_of};
+use crate::model::{
+    AskedReplicas, Autoscale, ContainerAction, ContainerRequest, Intent, Replicas, Revision,
+    ServiceName,
+};
+
+/// Maximum number of replicas of a service; more is probably a typo.
+const REPLICAS_MAX: u32 = 10_000;
+
+/// # Errors
+///
+/// If the app is being removed.
+pub fn check_running(revision: &Revision) -> Result<(), ApiError> {
+    if revision.intent == Intent::Run {
+        return Ok(());
+    }
+    Err(ApiError::user(format!("app `{}` is being removed", revision.app))
+        .hint("run it again with `muster up`"))
+}
+
+/// Returns the named services, or all if there are none.
+///
+/// # Errors
+///
+/// If the app is not running, or does not have one of the services.
+pub fn select(revision: &Revision, services: &[String]) -> Result<BTreeSet<ServiceName>, ApiError> {
+    check_running(revision)?;
+    let names: BTreeSet<ServiceName> = match services {
+        [] => revision.deployments.keys().cloned().collect(),
+        some => some.iter().map(ServiceName::new).collect(),
+    };
+    for name in &names {
+        if revision.jobs.contains_key(name) {
+            return Err(ApiError::user(format!("`{name}` is a job and not a service"))
+                .hint("manage its runs with `muster job`"));
+        }
+        if !revision.deployments.contains_key(name) {
+            return Err(no_service(revision, name.as_str()));
+        }
+    }
+    Ok(names)
+}
+
+/// Adds the running services that depend on these with `restart: true`, directly or not.
+pub fn with_followers(revision: &Revision, names: BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
+    let mut all = names;
+    loop {
+        let more = revision.deployments.iter().filter(|(name, deployment)| {
+            let mut on = deployment.depends_on.iter();
+            !all.contains(*name)
+                && deployment.held.is_none()
+                && on.any(|(on, dependency)| dependency.restart && all.contains(on))
+        });
+        let more: Vec<ServiceName> = more.map(|(name, _)| name.clone()).collect();
+        if more.is_empty() {
+            return all;
+        }
+        all.extend(more);
+    }
+}
+
+/// Restarts services and their followers, except for stopped ones. Returns the services that restart.
+pub fn restart(revision: &mut Revision, names: BTreeSet<ServiceName>) -> BTreeSet<ServiceName> {
+    let mut names = with_followers(revision, names);
+    for (name, deployment) in &mut revision.deployments {
+        if deployment.held.is_some() {
+            names.remove(name);
+        } else if names.contains(name) {
+            // The agent sets the number of the request.
+            let action = ContainerAction::restart(None);
+            deployment.request = Some(ContainerRequest { number: 0, action });
+        }
+    }
+    names
+}
+
+/// Starts all services. A rollback needs this, because they may have been stopped in the older revision.
+pub fn start_all(revision: &mut Revision) {
+    revision.deployments.values_mut().for_each(|deployment| deployment.held = None);
+}
+
+/// # Errors
+///
+/// If no service can have this many replicas.
+pub fn check_count(count: u32) -> Result<(), ApiError> {
+    if count > REPLICAS_MAX {
+        return Err(ApiError::user(format!("a service can have at most {REPLICAS_MAX} replicas")));
+    }
+    Ok(())
+}
+
+/// Sets the number of replicas of a service.
+///
+/// # Errors
+///
+/// If the service does not exist, runs once on each host, or has rules that do not allow the number.
+pub fn scale(revision: &mut Revision, service: &str, count: u32) -> Result<(), ApiError> {
+    check_count(count)?;
+    let Some(deployment) = revision.deployments.get_mut(&ServiceName::new(service)) else {
+        return Err(no_service(revision, service));
+    };
+    if let Some(leader) = &deployment.joins {
+        return Err(ApiError::user(format!("service `{service}` cannot be scaled by itself"))
+            .hint(format!("scale `{leader}`, whose network it shares")));
+    }
+    match deployment.replicas {
+        Replicas::Global => Err(ApiError::user(format!("service `{service}` cannot be scaled"))
+            .hint("remove `deploy.mode: global`, which runs it once on each host")),
+        Replicas::Count(_) => {
+            // As in Docker Compose, scaling a stopped service starts it.
+            deployment.held = None;
+            if let Some(rules) = &mut deployment.autoscale {
+                return continue_from(rules, service, count);
+            }
+            let own = ServiceName::new(service);
+            let all = revision.deployments.iter_mut();
+            for (_, deployment) in
+                all.filter(|(name, d)| **name == own || d.joins.as_ref() == Some(&own))
+            {
+                deployment.replicas = Replicas::Count(count);
+                deployment.held = None;
+            }
+            Ok(())
+        }
+    }
+}
+
+/// Makes the autoscaling rules continue from the given number.
+fn continue_from(rules: &mut Autoscale, service: &str, count: u32) -> Result<(), ApiError> {
+    let (min, max) = (rules.min, rules.max);
+    if rules.clamp(count) != count {
+        let words = format!("service `{service}` can have {min} to {max} replicas");
+        return Err(ApiError::user(words)
+            .hint("change `min` or `max` of its `x-autoscale`, then `muster up`"));
+    }
+    // The agent sets the number of the request.
+    rules.asked = Some(AskedReplicas { replicas: count, number: 0 });
+    Ok(())
+}
+
+/// Returns the error for a service that the app does not have.
+pub fn no_service(revision: &Revision, service: &str) -> ApiError {
+    let known = revision.deployments.keys().map(ServiceName::as_str);
+    ApiError::user(format!("app `{}` has no service `{service}`", revision.app))
+        .hint(one_of(service, known))
+}

@@ -1,0 +1,151 @@
+//! Checks the origin and the session of each request, and forwards it to the API.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{DefaultBodyLimit, Path, Request, State, WebSocketUpgrade};
+use axum::http::header::{self, HeaderMap, HeaderName};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get, post};
+use axum::{Extension, Json, Router};
+use futures_util::StreamExt;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
+
+use super::session::{self, Sessions, api_error, no_session};
+use super::{files, shell};
+use crate::api::console::CONSOLE_HEADER;
+use crate::api::router::browser_paths;
+use crate::api::{ApiError, SignIn, forbidden};
+
+/// Maximum size of a request to sign in, in bytes.
+const SIGN_IN_MAX: usize = 1024;
+
+/// Headers of every response. The terminal sets styles of its own.
+const PROTECTION: [(HeaderName, &str); 4] = [
+    (
+        header::CONTENT_SECURITY_POLICY,
+        "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
+         base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+    ),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::REFERRER_POLICY, "same-origin"),
+    (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+];
+
+/// The connection of a request. The server adds it to the extensions.
+#[derive(Clone)]
+pub(super) struct Browser {
+    pub(super) address: SocketAddr,
+    /// Counts the connection for as long as it is open, also after an upgrade.
+    pub(super) _permits: Arc<[OwnedSemaphorePermit; 2]>,
+}
+
+#[derive(Clone)]
+struct Shared {
+    sessions: Arc<dyn Sessions>,
+    stop: CancellationToken,
+}
+
+/// Returns all routes. Shells end when `stop` is cancelled.
+pub(super) fn router(sessions: Arc<dyn Sessions>, stop: CancellationToken) -> Router {
+    let session = post(sign_in).delete(sign_out).layer(DefaultBodyLimit::max(SIGN_IN_MAX));
+    let mut api = Router::new().route("/v1/session", session).route("/v1/shell", get(open_shell));
+    for (path, is_allowed) in browser_paths() {
+        let refuse = async || forbidden("this request is only available on the command line");
+        api = api.route(path, if is_allowed { any(forward) } else { any(refuse) });
+    }
+    let file = async |Path(name): Path<String>, headers: HeaderMap| files::respond(&name, &headers);
+    api.route_layer(middleware::from_fn(check_origin))
+        .route("/", get(async |headers: HeaderMap| files::respond("index.html", &headers)))
+        .route("/assets/{*name}", get(file))
+        .layer(middleware::map_response(protect))
+        .with_state(Shared { sessions, stop })
+}
+
+async fn protect(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    for (name, value) in PROTECTION {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response
+}
+
+/// Refuses requests of other sites. They have no token, so this is a second line of defense.
+async fn check_origin(request: Request, next: Next) -> Response {
+    let headers = request.headers();
+    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+    let is_ours = match (text("sec-fetch-site"), text("origin")) {
+        (Some(site), _) => matches!(site, "same-origin" | "none"),
+        (None, Some(origin)) => {
+            origin.split_once("://").is_some_and(|(_, host)| Some(host) == text("host"))
+        }
+        // Not a browser.
+        (None, None) => true,
+    };
+    if !is_ours {
+        return forbidden("requests from other sites are not allowed").into_response();
+    }
+    next.run(request).await
+}
+
+fn token(headers: &HeaderMap) -> &str {
+    let value = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    value.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default()
+}
+
+async fn sign_in(
+    State(shared): State<Shared>,
+    Extension(browser): Extension<Browser>,
+    request: Result<Json<SignIn>, JsonRejection>,
+) -> Result<Response, ApiError> {
+    let Json(SignIn { code }) =
+        request.map_err(|error| ApiError::user(format!("invalid request: {error}")))?;
+    Ok(Json(shared.sessions.sign_in(&code, browser.address).await?).into_response())
+}
+
+async fn sign_out(
+    State(shared): State<Shared>,
+    Extension(browser): Extension<Browser>,
+    headers: HeaderMap,
+) -> Result<Json<()>, ApiError> {
+    shared.sessions.sign_out(token(&headers), browser.address).await.map(Json)
+}
+
+async fn open_shell(
+    State(Shared { sessions, stop }): State<Shared>,
+    Extension(browser): Extension<Browser>,
+    upgrade: WebSocketUpgrade,
+) -> Response {
+    let upgrade = upgrade.max_message_size(shell::MESSAGE_MAX).max_frame_size(shell::MESSAGE_MAX);
+    upgrade.on_upgrade(async move |socket| {
+        stop.run_until_cancelled(shell::serve(socket, sessions, browser.address)).await;
+        drop(browser);
+    })
+}
+
+async fn forward(
+    State(shared): State<Shared>,
+    Extension(browser): Extension<Browser>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (head, body) = request.into_parts();
+    let token = token(&head.headers);
+    let Some(client) = shared.sessions.client(token, browser.address).await? else {
+        let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+        return Ok((StatusCode::UNAUTHORIZED, challenge, Json(no_session())).into_response());
+    };
+    let mut request = Request::new(body);
+    (*request.method_mut(), *request.uri_mut()) = (head.method, head.uri);
+    if let Some(console) = head.headers.get(CONSOLE_HEADER) {
+        request.headers_mut().insert(CONSOLE_HEADER, console.clone());
+    }
+    let response = client.relay(request).await.map_err(api_error)?;
+    let ended = session::ended(shared.sessions, token.to_owned(), browser.address);
+    Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(ended))))
+}

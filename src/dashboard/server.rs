@@ -1,0 +1,149 @@
+//! Accepts connections of browsers, with or without TLS.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::ServerConfig;
+use rustls::crypto::ring;
+use rustls::sign::SingleCertAndKey;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tower::Service;
+
+use super::routes::{Browser, router};
+use super::session::Sessions;
+use crate::api::client::Duplex;
+use crate::ingress::certificate;
+use crate::model::KeyPair;
+use crate::supervisor::Supervisor;
+
+/// Maximum number of connections. A browser opens up to six.
+const CONNECTIONS: usize = 512;
+/// Maximum number of connections from one address, so that one client cannot lock out the others.
+const CONNECTIONS_OF_ONE: usize = 128;
+/// Timeout for the TLS handshake.
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Timeout for the headers of a request, which also closes idle connections.
+const READ: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, which would fail again immediately if there are no free file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The certificate of a server.
+#[derive(Debug, Clone)]
+pub struct Tls(Arc<ServerConfig>);
+
+impl Tls {
+    /// Parses a certificate with its key.
+    ///
+    /// # Errors
+    ///
+    /// The reason why they cannot be used.
+    pub fn new(pair: &KeyPair) -> Result<Self, String> {
+        let key = certificate::with_key(certificate::chain(&pair.chain)?, &pair.key)?;
+        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions();
+        let builder = builder.map_err(|error| error.to_string())?.with_no_client_auth();
+        Ok(Self(Arc::new(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key))))))
+    }
+}
+
+/// Serves the dashboard in separate tasks until `supervisor` stops. New connections use the latest value of `tls`.
+pub fn serve(
+    listener: TcpListener,
+    tls: Option<watch::Receiver<Tls>>,
+    sessions: Arc<dyn Sessions>,
+    supervisor: &Supervisor,
+) {
+    let router = router(sessions, supervisor.stop_token());
+    let tasks = supervisor.clone();
+    supervisor.spawn_until_stop("dashboard", async move {
+        let mut limits = Limits::default();
+        loop {
+            match listener.accept().await {
+                Ok((stream, address)) => {
+                    let Some(browser) = limits.admit(address) else { continue };
+                    let tls = tls.as_ref().map(|tls| tls.borrow().clone());
+                    tasks.spawn_until_stop("browser", answer(stream, tls, router.clone(), browser));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    });
+}
+
+/// Counts open connections.
+struct Limits {
+    all: Arc<Semaphore>,
+    by_address: HashMap<IpAddr, Arc<Semaphore>>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { all: Arc::new(Semaphore::new(CONNECTIONS)), by_address: HashMap::new() }
+    }
+}
+
+impl Limits {
+    /// Returns `None` if there are too many connections.
+    fn admit(&mut self, address: SocketAddr) -> Option<Browser> {
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        self.by_address.retain(|_, own| own.available_permits() < CONNECTIONS_OF_ONE);
+        let own = self.by_address.entry(address.ip());
+        let own = own.or_insert_with(|| Arc::new(Semaphore::new(CONNECTIONS_OF_ONE)));
+        let take = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_owned().ok();
+        Some(Browser { address, _permits: Arc::new([take(own)?, take(&self.all)?]) })
+    }
+}
+
+async fn answer(stream: TcpStream, tls: Option<Tls>, router: Router, browser: Browser) {
+    // Without it, responses are only slower.
+    let _ = stream.set_nodelay(true);
+    let stream: Box<dyn Duplex> = match tls {
+        None => Box::new(stream),
+        Some(Tls(config)) => {
+            let accepted = timeout(HANDSHAKE, TlsAcceptor::from(config).accept(stream)).await;
+            let Ok(Ok(stream)) = accepted else { return };
+            Box::new(stream)
+        }
+    };
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(browser.clone());
+        // A router is always ready.
+        router.clone().call(request)
+    });
+    let connection = hyper::server::conn::http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(READ)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    if let Err(error) = connection.await {
+        tracing::debug!(%error, "a browser disconnected early");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_address_cannot_take_all_connections() {
+        let mut limits = Limits::default();
+        let mut admit = |n: u8| limits.admit(SocketAddr::from(([192, 0, 2, n], 1)));
+        let mut open: Vec<Browser> = std::iter::from_fn(|| admit(1)).collect();
+        assert_eq!(open.len(), CONNECTIONS_OF_ONE);
+        assert!(admit(2).is_some());
+        open.pop();
+        assert!(admit(1).is_some());
+    }
+}

@@ -1,0 +1,58 @@
+//! What the server needs to know about sessions.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use crate::api::client::{Client, ClientError};
+use crate::api::{ApiError, SignedIn, forbidden};
+
+/// Interval at which open streams and shells check their session.
+const RECHECK: Duration = Duration::from_secs(2);
+
+/// The sessions of a server. `from` is the address of the browser.
+#[async_trait]
+pub trait Sessions: Send + Sync + 'static {
+    /// Exchanges the code of a link for a session. A code works once.
+    async fn sign_in(&self, code: &str, from: SocketAddr) -> Result<SignedIn, ApiError>;
+    /// Returns a client with the permissions of a session, or `None` if there is no such session.
+    async fn client(&self, token: &str, from: SocketAddr) -> Result<Option<Client>, ApiError>;
+    /// Ends a session, if it exists.
+    async fn sign_out(&self, token: &str, from: SocketAddr) -> Result<(), ApiError>;
+}
+
+/// Returns the error for a code that is wrong, used or expired.
+pub fn invalid_link() -> ApiError {
+    forbidden("this link has expired or was already used").hint("ask for a new link")
+}
+
+/// Returns the error for a request without a valid session.
+pub(super) fn no_session() -> ApiError {
+    forbidden("the session has ended").hint("sign in with a new link from `muster dashboard`")
+}
+
+/// Completes when a session has ended, or can no longer be checked.
+pub(super) async fn ended(sessions: Arc<dyn Sessions>, token: String, from: SocketAddr) {
+    loop {
+        tokio::time::sleep(RECHECK).await;
+        if !matches!(sessions.client(&token, from).await, Ok(Some(_))) {
+            return;
+        }
+    }
+}
+
+/// Converts the error of a forwarded request.
+pub(super) fn api_error(error: ClientError) -> ApiError {
+    match error {
+        ClientError::Refused(error) => error,
+        ClientError::Away { ref hint, .. } => {
+            ApiError::cluster(error.to_string()).hint_if(hint.clone())
+        }
+        ClientError::NoAgent { .. }
+        | ClientError::Denied { .. }
+        | ClientError::TimedOut { .. }
+        | ClientError::Broken { .. } => ApiError::cluster(error.to_string()),
+    }
+}
