@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::audit::Changed;
 use super::cluster::MEETING;
 use super::handle::Agent;
+use super::projects::confine;
 use super::{history, hosts, networks, operators, setup, views};
 use crate::api::{
     ApiError, AppDetail, AppStats, AppSummary, Asker, AuditLog, Authority, AutoscaleView, Backend,
@@ -251,6 +252,11 @@ impl<E: Engine> Backend for Agent<E> {
         host: Option<HostId>,
         context: BoxStream<Bytes>,
     ) -> Result<BoxStream<Result<BuildEvent, ApiError>>, ApiError> {
+        if asker.member().is_some() {
+            let asked = build.clone();
+            let check = move |state: &_, member: &_| confine::check_build(state, member, &asked);
+            self.cluster()?.confine(asker, check).await?;
+        }
         let what = format!("build {}", build.reference);
         self.note(&asker.by(), Changed { what, ..Changed::default() }, &Ok(())).await;
         if let (Some(host), Ok(cluster)) = (host, self.cluster())

@@ -26,14 +26,15 @@ use super::cluster::Cluster;
 use super::core_handle::CoreHandle;
 use super::handle::Agent;
 use super::jobs::not_found;
+use super::projects::confine;
 use super::rpc::{Order, Wish};
 use crate::api::{
     ApiError, Asker, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
-    Frame, Frames,
+    Frame, Frames, forbidden,
 };
 use crate::docker::{Console, Engine, EngineError, Program, stream_of};
 use crate::logic::core::Core;
-use crate::model::{AppName, Container, ContainerState, Hook, ReplicaId, ServiceName};
+use crate::model::{AppName, Container, ContainerState, Hook, ProjectRole, ReplicaId, ServiceName};
 
 /// Capacity of channels between two tasks, in frames.
 const FRAMES: usize = 4;
@@ -75,6 +76,13 @@ impl<E: Engine> Consoles for Agent<E> {
             return Err(ApiError::user("the command is empty"));
         }
         let ExecRequest { app, service, index, hook, terminal, detach } = request;
+        if asker.member().is_some() {
+            asker.me(self).await?.require(&app, ProjectRole::Deployer)?;
+            if hook.privileged {
+                return Err(forbidden("members may not run privileged commands")
+                    .hint("remove `--privileged`"));
+            }
+        }
         let (place, replica) =
             find(&cluster, asker, (&app, &service, index), Need::Running).await?;
         let what = format!("exec {app} {replica} {}", name_of(&hook));
@@ -89,6 +97,7 @@ impl<E: Engine> Consoles for Agent<E> {
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let cluster = self.cluster()?;
+        may_enter(&cluster, asker, &request.app, &request.name).await?;
         let what = format!("attach {} {}/{}", request.app, request.name, request.run);
         let place = cluster.core.look(move |core| place::of_run(&core.view(), &request)).await?;
         self.sit_down(&cluster, asker, (place, Wish::Attach, Some(what)), input).await
@@ -117,6 +126,8 @@ impl<E: Engine> Consoles for Agent<E> {
     ) -> Result<Frames, ApiError> {
         let cluster = self.cluster()?;
         let FillVolume { app, service, host, name, .. } = request.clone();
+        let (of, volume) = (app.clone(), name.clone());
+        cluster.confine(asker, move |state, _| confine::check_volume(state, &of, &volume)).await?;
         let replica = ReplicaId { app, service, index: 1 };
         let place = cluster.core.look(move |core| place::on_host(&core.view(), &host, replica));
         let (place, what) = (place.await?, format!("create volume {name}"));
@@ -140,6 +151,17 @@ impl<E: Engine> Consoles for Agent<E> {
     }
 }
 
+/// Refuses members for containers with access to their host.
+async fn may_enter<E>(
+    cluster: &Cluster<E>,
+    asker: &Asker,
+    app: &AppName,
+    name: &ServiceName,
+) -> Result<(), ApiError> {
+    let (app, name) = (app.clone(), name.clone());
+    cluster.confine(asker, move |state, _| confine::check_console(state, &app, &name)).await
+}
+
 /// Returns the host of a replica, and the description for logs.
 async fn find<E: Engine>(
     cluster: &Cluster<E>,
@@ -147,6 +169,7 @@ async fn find<E: Engine>(
     (app, service, index): (&AppName, &ServiceName, Option<u32>),
     need: Need,
 ) -> Result<(Result<Place, ApiError>, String), ApiError> {
+    may_enter(cluster, asker, app, service).await?;
     // Remote operators are connected to an arbitrary host, so do not prefer its replicas.
     let is_near = *asker == Asker::Local;
     let sought = Sought { app: app.clone(), service: service.clone(), index, is_near, need };

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use super::audit::Changed;
 use super::cluster::Cluster;
 use super::handle::Agent;
+use super::projects::{confine, limits};
 use super::submit::check_extras;
 use super::views::{too_old, unknown_app};
 use crate::api::{
@@ -80,16 +81,20 @@ impl<E: Engine> Agent<E> {
             attended,
             extras,
         } = request;
-        let (asked, name, extras) = (of.clone(), app.clone(), Box::new(extras));
-        let changes = extras.clone();
+        let extras = Box::new(extras);
+        let variant =
+            Variant { command, entrypoint, environment, user, working_dir, attended, extras };
+        let (name, asked, changes) = (app.clone(), of.clone(), variant.clone());
+        cluster
+            .confine(asker, move |state, _| confine::check_run(state, &name, &asked, &changes))
+            .await?;
+        let (name, asked, changes) = (app.clone(), of.clone(), variant.extras.clone());
         let name = cluster.core.look(move |core| {
             may_change(core, &name, &changes)?;
             may_run(core, &name, &asked)
         });
         let name = name.await??;
-        self.check_run_ports(cluster, &app, &of, &extras).await?;
-        let variant =
-            Variant { command, entrypoint, environment, user, working_dir, attended, extras };
+        self.check_run_ports(cluster, &app, &of, &variant.extras).await?;
         let number =
             self.ask_coordinator(cluster, asker, &app, RunWish::Run { of, variant }).await?;
         let me = cluster.host.clone();
@@ -208,6 +213,7 @@ fn may_change(core: &Core, app: &AppName, extras: &Extras) -> Result<(), ApiErro
     }
     check_extras(core, extras)?;
     let revision = running(core.state(), app)?;
+    limits::check_run(core.state(), revision, extras)?;
     for mount in &extras.mounts {
         match &mount.source {
             MountSource::Volume { name, .. } if !revision.volumes.contains_key(name) => {

@@ -1,6 +1,10 @@
 //! Stores the roles and limits of projects. `limits` checks changes against the limits, `volumes` measures volumes, and
-//! `confine` keeps what members deploy inside their project.
+//! `confine`, with `escapes` and `claims`, keeps members inside their project.
 
+mod claims;
+pub(super) mod confine;
+mod entries;
+mod escapes;
 pub(super) mod limits;
 pub(super) mod volumes;
 
@@ -8,11 +12,11 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 
+use self::entries::{entries, roles_of};
 use super::audit::Changed;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::operators::check_name;
-use super::stored::managed::read_all;
 use crate::api::{
     Advice, ApiError, Asker, ErrorKind, ProjectChanged, ProjectView, Projects, SetLimits,
     StoredChanged, did_you_mean,
@@ -22,7 +26,7 @@ use crate::logic::core::Core;
 use crate::logic::quota::Quota;
 use crate::logic::state::State;
 use crate::model::{
-    AppName, Intent, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role, StoredKind,
+    AppName, Intent, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role,
 };
 
 /// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
@@ -160,19 +164,6 @@ impl<E: Engine> Agent<E> {
         };
         cluster.core.look(look).await
     }
-}
-
-fn entries(state: &State) -> impl Iterator<Item = ProjectEntry> + use<> {
-    read_all(state, StoredKind::Project).into_values()
-}
-
-/// Returns the roles that were granted to a name.
-pub(super) fn roles_of(state: &State, wanted: &str) -> BTreeMap<AppName, ProjectRole> {
-    let roles = entries(state).filter_map(|entry| match entry {
-        ProjectEntry::Role { app, name, role } => (name == wanted).then_some((app, role)),
-        ProjectEntry::Limits { .. } | ProjectEntry::Volumes { .. } => None,
-    });
-    roles.collect()
 }
 
 fn is_deployed(state: &State, app: &AppName) -> bool {

@@ -24,13 +24,16 @@ use super::cluster::Cluster;
 use super::data::Typed;
 use super::handle::Agent;
 use super::preview::{self, Wish, next_revision, opened};
+use super::projects::confine;
 use super::rpc::{Answer, Request};
 use super::{standby, views};
-use crate::api::{ApiError, Asker, PlanPreview, PlanQuery, Refusal, SubmitRequest, Submitted};
+use crate::api::{
+    ApiError, Asker, PlanPreview, PlanQuery, Refusal, SubmitRequest, Submitted, forbidden,
+};
 use crate::docker::Engine;
 use crate::logic::Delta;
 use crate::logic::core::{Core, Event};
-use crate::model::{Intent, Revision, SealedRevision, WallSeconds};
+use crate::model::{Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds};
 use crate::swarm::By;
 
 /// Total timeout of a submit. A dead coordinator is detected much earlier.
@@ -55,10 +58,20 @@ impl<E: Engine> Agent<E> {
             Asker::Operator(caller) => Some(caller.name.clone()),
         };
         request.asked = Some(cluster.host.clone());
+        if asker.member().is_some() {
+            asker.me(self).await?.require_submit(&request.revision)?;
+            // What a member may keep depends on the revision that is replaced, so it must not change in between.
+            let current = self.current_id(cluster, &request.revision).await?;
+            request.expected = request.expected.or(current);
+        }
         // Other hosts fetch images from here that were just built or loaded.
         cluster.observer.refresh().await;
         let revision = self.with_digests(cluster, request.revision).await?;
         let (filled, missing) = self.with_stored(cluster, revision).await?;
+        let outside = self.outside(cluster, asker, &filled, request.expected.clone()).await?;
+        if let Some(refusal) = outside.into_iter().next() {
+            return Err(forbidden(refusal.message).hint_if(refusal.hint));
+        }
         if let Some(refusal) = missing.into_iter().next() {
             return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
         }
@@ -103,8 +116,16 @@ impl<E: Engine> Agent<E> {
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
+        asker.me(self).await?.require(&revision.app, ProjectRole::Viewer)?;
         let revision = self.with_digests(cluster, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
+        let from = self.current_id(cluster, &revision).await?;
+        let refusals = self.outside(cluster, asker, &revision, from.clone()).await?;
+        if !refusals.is_empty() {
+            // The other checks would tell a member about the hosts' files and about other projects.
+            let (app, changes, notes) = (revision.app.clone(), Vec::new(), Vec::new());
+            return Ok(PlanPreview { app, from, changes, refusals, notes });
+        }
         let typed = Typed::new(&cluster.host, asker, &revision, query.folder);
         let (found, refusals) = tokio::try_join!(
             self.find_data(cluster, &revision, typed),
@@ -121,6 +142,32 @@ impl<E: Engine> Agent<E> {
             Ok(PlanPreview { refusals, ..preview })
         };
         cluster.core.look(shown).await?
+    }
+
+    /// Returns the id of the revision that `asked` would replace.
+    async fn current_id(
+        &self,
+        cluster: &Cluster<E>,
+        asked: &Revision,
+    ) -> Result<Option<RevisionId>, ApiError> {
+        let app = asked.app.clone();
+        cluster.core.look(move |core| Some(core.state().winner(&app)?.id().clone())).await
+    }
+
+    /// Returns what would let a member out of the project.
+    async fn outside(
+        &self,
+        cluster: &Cluster<E>,
+        asker: &Asker,
+        asked: &SealedRevision,
+        from: Option<RevisionId>,
+    ) -> Result<Vec<Refusal>, ApiError> {
+        if asker.member().is_none() {
+            return Ok(Vec::new());
+        }
+        // Fails for settings of a newer version, which this one cannot check.
+        let asked = opened(asked)?;
+        cluster.core.look(move |core| confine::refused(core.state(), &asked, from.as_ref())).await
     }
 
     async fn submit_to_coordinator(

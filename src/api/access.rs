@@ -179,12 +179,15 @@ async fn guarded(State(guard): State<Guard>, mut request: Request, next: Next) -
     let is_member = me.is_member();
     request.extensions_mut().insert(me);
     let response = next.run(request).await;
+    let error = response.extensions().get::<ApiError>().filter(|_| is_member).cloned();
+    let Some(error) = error else { return response };
     // Only the handler can check an app that is named in the body.
-    if let Some(error) = response.extensions().get::<ApiError>().cloned()
-        && is_member
-        && error.kind == ErrorKind::Forbidden
-    {
+    if error.kind == ErrorKind::Forbidden {
         shared.backend.note_refused(&asker, what, &error).await;
+    }
+    // The usual hint suggests similar names of other apps.
+    if error.kind == ErrorKind::NotFound && error.message.starts_with("no app ") {
+        return error.hint("run `muster up` to start it").into_response();
     }
     response
 }

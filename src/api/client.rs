@@ -100,6 +100,11 @@ impl ClientError {
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused(error) if error.kind == ErrorKind::NotFound)
     }
+
+    /// Returns true if the role of the client does not allow the request.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Refused(error) if error.kind == ErrorKind::Forbidden)
+    }
 }
 
 /// A bidirectional byte stream.

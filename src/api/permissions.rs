@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, ErrorKind};
-use crate::model::{AppName, ProjectRole, Role};
+use crate::model::{AppName, Intent, ProjectRole, Revision, Role};
 
 /// A client with its roles. Handlers get it as an extension of the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +60,35 @@ impl Me {
             "ask an operator or an admin of the project to run `muster project grant {app} {name} \
              {needed}`"
         )))
+    }
+
+    /// Checks that the client may submit a revision. Only admins delete data.
+    ///
+    /// # Errors
+    ///
+    /// See [`Me::require`].
+    pub fn require_submit(&self, revision: &Revision) -> Result<(), ApiError> {
+        let needed = match revision.intent {
+            Intent::Run | Intent::Remove => ProjectRole::Deployer,
+            Intent::RemoveWithVolumes => ProjectRole::Admin,
+        };
+        self.require(&revision.app, needed)
+    }
+
+    /// Checks that the client may change some app, for requests about images.
+    ///
+    /// # Errors
+    ///
+    /// `Forbidden` for a member who is no deployer.
+    pub fn require_deployer(&self) -> Result<(), ApiError> {
+        if !self.is_member() || self.projects.values().any(|role| *role >= ProjectRole::Deployer) {
+            return Ok(());
+        }
+        Err(forbidden(format!(
+            "permission denied: `{}` is not a deployer of any project",
+            self.name
+        ))
+        .hint("ask an operator or an admin of the project for the role `deployer`"))
     }
 }
 

@@ -8,6 +8,7 @@ mod consoles;
 mod dashboard;
 mod git_deploys;
 mod images;
+mod members;
 mod projects;
 mod stored;
 mod trends;
@@ -36,9 +37,9 @@ use tokio_util::sync::CancellationToken;
 use super::access::{Access, Asker, Route};
 use super::shared::{Asker_, Me_, Shared, Shared_};
 use super::wire::{STOPPING, encode_item};
-use super::{ApiError, Backend, ErrorKind, PlanQuery, RemoveRequest, Told, secrets};
+use super::{ApiError, Backend, ErrorKind, RemoveRequest, Told, secrets};
 use crate::docker::BoxStream;
-use crate::model::{AppName, SealedRevision};
+use crate::model::{AppName, Role};
 
 /// Maximum size of a JSON body in bytes. A revision contains its configs and secrets, each up to about 1 MB.
 const BODY_MAX: usize = 64 * 1024 * 1024;
@@ -78,8 +79,11 @@ pub(super) fn routes() -> Vec<Route> {
     let route = |access, path, handler| Route { path, access, handler };
     let look = |path, handler| route(Access::Look, path, handler);
     let change = |path, handler| route(Access::Change, path, handler);
+    let any = |path, handler| route(Access::Any, path, handler);
+    let look_app = |path, handler| route(Access::LookApp, path, handler);
+    let change_named = |path, handler| route(Access::ChangeNamed, path, handler);
     let mut routes = vec![
-        look("/v1/status", get(async |State(s): Shared_| json(s.backend.status().await))),
+        any("/v1/status", get(async |State(s): Shared_| json(s.backend.status().await))),
         route(Access::Here, "/v1/init", post(init)),
         route(Access::Here, "/v1/join", post(join)),
         route(Access::Here, "/v1/leave", post(leave)),
@@ -87,7 +91,7 @@ pub(super) fn routes() -> Vec<Route> {
         route(Access::Here, "/v1/backup", get(backups::backup)),
         route(Access::Here, "/v1/restore", post(backups::restore)),
         change("/v1/tokens", post(create_token)),
-        look("/v1/operators", get(async |State(s): Shared_| json(s.backend.operators().await))),
+        look("/v1/operators", get(operators)),
         change("/v1/operators/create", post(create_operator)),
         change("/v1/operators/remove", post(remove_operator)),
         route(Access::Own, "/v1/operators/renew", post(renew)),
@@ -97,7 +101,7 @@ pub(super) fn routes() -> Vec<Route> {
         look("/v1/peers", get(async |State(s): Shared_| json(s.backend.peers().await))),
         look("/v1/paths", get(async |State(s): Shared_| json(s.backend.network_report().await))),
         look("/v1/resolver", get(async |State(s): Shared_| json(s.backend.resolver().await))),
-        look("/v1/networks", get(async |State(s): Shared_| json(s.backend.networks().await))),
+        any("/v1/networks", get(members::networks)),
         look("/v1/nodes/plan", post(plan_host)),
         change("/v1/nodes/change", post(change_host)),
         look("/v1/provider", get(async |State(s): Shared_| json(s.backend.provider().await))),
@@ -111,37 +115,46 @@ pub(super) fn routes() -> Vec<Route> {
         look("/v1/nodes/remove/plan", post(plan_removal)),
         change("/v1/nodes/remove", post(remove_node)),
         look("/v1/audit", get(audit)),
-        look("/v1/apps", get(async |State(s): Shared_| json(s.backend.apps().await))),
-        look("/v1/apps/{app}", get(app)),
-        look("/v1/apps/{app}/revision", get(revision)),
-        look("/v1/apps/{app}/stats", get(stats)),
-        look("/v1/apps/{app}/autoscale", get(autoscale)),
-        look("/v1/apps/{app}/history", get(history)),
-        look("/v1/apps/{app}/revisions/{which}", get(revision_at)),
-        look("/v1/apps/{app}/diff/{from}/{to}", get(diff)),
-        look("/v1/apps/{app}/jobs", get(jobs)),
-        change("/v1/runs/start", post(start_run)),
-        change("/v1/runs/forget", post(forget_run)),
-        change("/v1/exec", consoles::session(|b, asker, ask, input| b.exec(asker, ask, input))),
-        change("/v1/attach", consoles::session(|b, asker, ask, input| b.attach(asker, ask, input))),
-        change("/v1/copy", consoles::session(|b, asker, ask, input| b.copy(asker, ask, input))),
-        change(
+        any("/v1/apps", get(members::apps)),
+        look_app("/v1/apps/{app}", get(app)),
+        look_app("/v1/apps/{app}/revision", get(revision)),
+        look_app("/v1/apps/{app}/stats", get(stats)),
+        look_app("/v1/apps/{app}/autoscale", get(autoscale)),
+        look_app("/v1/apps/{app}/history", get(history)),
+        look_app("/v1/apps/{app}/revisions/{which}", get(revision_at)),
+        look_app("/v1/apps/{app}/diff/{from}/{to}", get(diff)),
+        look_app("/v1/apps/{app}/jobs", get(jobs)),
+        change_named("/v1/runs/start", post(members::start_run)),
+        change_named("/v1/runs/forget", post(members::forget_run)),
+        change_named(
+            "/v1/exec",
+            consoles::session(|b, asker, ask, input| b.exec(asker, ask, input)),
+        ),
+        change_named(
+            "/v1/attach",
+            consoles::session(|b, asker, ask, input| b.attach(asker, ask, input)),
+        ),
+        change_named(
+            "/v1/copy",
+            consoles::session(|b, asker, ask, input| b.copy(asker, ask, input)),
+        ),
+        change_named(
             "/v1/forward",
             consoles::session(|b, asker, ask, input| b.forward(asker, ask, input)),
         ),
-        look("/v1/plan", post(plan)),
-        change("/v1/submit", post(submit)),
-        look("/v1/logs", post(logs)),
-        look("/v1/events", post(events)),
-        change("/v1/build", post(builds::plain)),
-        change("/v1/builds", post(builds::interactive)),
-        look("/v1/images", get(images::known)),
+        any("/v1/plan", post(members::plan)),
+        change_named("/v1/submit", post(members::submit)),
+        any("/v1/logs", post(members::logs)),
+        any("/v1/events", post(members::events)),
+        change_named("/v1/build", post(builds::plain)),
+        change_named("/v1/builds", post(builds::interactive)),
+        any("/v1/images", get(images::known)),
         look("/v1/images/all", get(images::all)),
         change("/v1/images/remove", post(images::remove)),
-        change("/v1/images/pull", post(images::pull)),
+        change_named("/v1/images/pull", post(images::pull)),
         change("/v1/images/push", post(images::push)),
-        look("/v1/volumes", get(volumes::all)),
-        change("/v1/volumes/remove", post(volumes::remove)),
+        any("/v1/volumes", get(volumes::all)),
+        change_named("/v1/volumes/remove", post(volumes::remove)),
         change("/v1/volumes/copy", post(volumes::copy)),
         change("/v1/volumes/promote", post(volumes::promote)),
         look("/v1/volumes/backups", get(volume_backups::all)),
@@ -151,12 +164,12 @@ pub(super) fn routes() -> Vec<Route> {
         change("/v1/volumes/backups/run", post(volume_backups::run)),
         change("/v1/volumes/backups/check", post(volume_backups::check)),
         change("/v1/volumes/backups/restore", post(volume_backups::restore)),
-        change(
+        change_named(
             "/v1/volumes/fill",
             consoles::session(|b, asker, ask, input| b.fill(asker, ask, input)),
         ),
-        look("/v1/ingress", get(web_addresses::all)),
-        look("/v1/ingress/ca", get(web_addresses::authority)),
+        any("/v1/ingress", get(web_addresses::all)),
+        any("/v1/ingress/ca", get(web_addresses::authority)),
         change("/v1/ingress/set", post(web_addresses::set)),
         change("/v1/ingress/certificates/add", post(web_addresses::add)),
         change("/v1/ingress/certificates/remove", post(web_addresses::remove)),
@@ -198,6 +211,20 @@ async fn leave(State(shared): Shared_, body: Body) -> Response {
 
 async fn create_token(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
     with_body(body, async |request| shared.backend.create_token(&asker, request).await).await
+}
+
+#[derive(Deserialize)]
+struct OperatorsQuery {
+    /// Whether to include members, whose role older clients cannot read.
+    #[serde(default)]
+    all: bool,
+}
+
+async fn operators(State(shared): Shared_, Query(query): Query<OperatorsQuery>) -> Response {
+    json(shared.backend.operators().await.map(|mut operators| {
+        operators.retain(|one| query.all || one.role != Role::Member);
+        operators
+    }))
 }
 
 async fn create_operator(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
@@ -270,13 +297,9 @@ pub(super) async fn metrics(backend: &dyn Backend) -> Response {
     }
 }
 
-async fn revision(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Path(app): Path<String>,
-) -> Response {
+async fn revision(State(shared): Shared_, Extension(me): Me_, Path(app): Path<String>) -> Response {
     let revision = shared.backend.revision(&AppName::new(app)).await;
-    json(revision.map(|revision| secrets::shown_to(&asker, revision)))
+    json(revision.map(|revision| secrets::shown_to(&me, revision)))
 }
 
 async fn history(State(shared): Shared_, Path(app): Path<String>) -> Response {
@@ -285,11 +308,11 @@ async fn history(State(shared): Shared_, Path(app): Path<String>) -> Response {
 
 async fn revision_at(
     State(shared): Shared_,
-    Extension(asker): Asker_,
+    Extension(me): Me_,
     Path((app, which)): Path<(String, String)>,
 ) -> Response {
     let revision = shared.backend.revision_at(&AppName::new(app), &which).await;
-    json(revision.map(|revision| secrets::shown_to(&asker, revision)))
+    json(revision.map(|revision| secrets::shown_to(&me, revision)))
 }
 
 async fn diff(
@@ -299,48 +322,8 @@ async fn diff(
     json(shared.backend.diff(&AppName::new(app), &from, &to).await)
 }
 
-async fn plan(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    query: Result<Query<PlanQuery>, QueryRejection>,
-    body: Body,
-) -> Response {
-    let query = query.map(|Query(query)| query).unwrap_or_default();
-    with_body(body, async |revision: SealedRevision| {
-        let current = match secrets::are_hidden_from(&asker) {
-            true => shared.backend.revision(&revision.app).await.ok(),
-            false => None,
-        };
-        let revision = secrets::put_back(&asker, revision, current.as_ref());
-        shared.backend.plan(&asker, revision, query).await
-    })
-    .await
-}
-
 async fn jobs(State(shared): Shared_, Path(app): Path<String>) -> Response {
     json(shared.backend.jobs(&AppName::new(app)).await)
-}
-
-async fn start_run(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
-    with_body(body, async |request| shared.backend.start_run(&asker, request).await).await
-}
-
-async fn forget_run(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
-    with_body(body, async |request| shared.backend.forget_run(&asker, request).await).await
-}
-
-async fn submit(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
-    with_body(body, async |request| shared.backend.submit(&asker, request).await).await
-}
-
-async fn logs(State(shared): Shared_, body: Body) -> Response {
-    let lines = async |query| shared.backend.logs(query).await;
-    stream_with_body(body, lines, shared.stop.clone()).await
-}
-
-async fn events(State(shared): Shared_, body: Body) -> Response {
-    let events = async |query| shared.backend.events(query).await;
-    stream_with_body(body, events, shared.stop.clone()).await
 }
 
 #[derive(Deserialize)]

@@ -1,13 +1,15 @@
 //! Hides the content of secrets in revisions from viewers. They can see everything else, including environment
 //! variables.
 
-use super::access::Asker;
-use crate::model::{Deployment, FileSpec, Revision, Role, SealedRevision, ServiceName};
+use super::Me;
+use crate::model::{
+    AppName, Deployment, FileSpec, ProjectRole, Revision, SealedRevision, ServiceName,
+};
 
-/// Returns the revision as `asker` may see it. For viewers, secrets are empty, and fields that only newer versions know
+/// Returns the revision as a client may see it. For viewers, secrets are empty, and fields that only newer versions know
 /// are removed, as they might contain secrets.
-pub(super) fn shown_to(asker: &Asker, revision: SealedRevision) -> SealedRevision {
-    if !are_hidden_from(asker) {
+pub(super) fn shown_to(me: &Me, revision: SealedRevision) -> SealedRevision {
+    if !are_hidden_from(me, &revision.app) {
         return revision;
     }
     let mut revision = Revision::clone(&revision);
@@ -20,11 +22,10 @@ pub(super) fn shown_to(asker: &Asker, revision: SealedRevision) -> SealedRevisio
 /// Restores the hidden secrets in a revision that a viewer submits for comparison, so that they do not count as
 /// changes. This reveals nothing.
 pub(super) fn put_back(
-    asker: &Asker,
     revision: SealedRevision,
     current: Option<&SealedRevision>,
 ) -> SealedRevision {
-    let Some(current) = current.filter(|_| are_hidden_from(asker)) else { return revision };
+    let Some(current) = current else { return revision };
     let mut revision = Revision::clone(&revision);
     for (name, deployment) in all(&mut revision) {
         let Some(known) = current.deployment(name) else { continue };
@@ -42,9 +43,9 @@ pub(super) fn put_back(
     revision.into()
 }
 
-/// Returns true if secrets are hidden from `asker`.
-pub(super) fn are_hidden_from(asker: &Asker) -> bool {
-    matches!(asker, Asker::Operator(caller) if caller.role != Role::Operator)
+/// Returns true if secrets are hidden from a client. Deployers could read them in the containers anyway.
+pub(super) fn are_hidden_from(me: &Me, app: &AppName) -> bool {
+    !me.has(app, ProjectRole::Deployer)
 }
 
 fn secrets(revision: &mut Revision) -> impl Iterator<Item = &mut FileSpec> {

@@ -45,8 +45,8 @@ fn has_host(deployment: &Deployment) -> bool {
 ///
 /// If it has not, or the agent does not respond.
 pub(super) async fn check(host: &str, client: &Client) -> Result<(), CliError> {
-    let nodes = client.nodes().await?;
-    if nodes.iter().any(|node| node.name.eq_ignore_ascii_case(host)) {
+    let nodes = client.visible_nodes().await?;
+    if nodes.is_empty() || nodes.iter().any(|node| node.name.eq_ignore_ascii_case(host)) {
         return Ok(());
     }
     let names = nodes.iter().map(|node| node.name.as_str());

@@ -98,7 +98,7 @@ async fn watch(
 /// Requests the current data.
 async fn look(app: Option<&AppName>, context: &Context) -> Result<Seen, ClientError> {
     let client = context.client();
-    let (apps, nodes) = tokio::try_join!(client.apps(), client.nodes())?;
+    let (apps, nodes) = tokio::try_join!(client.apps(), client.visible_nodes())?;
     let wanted = apps.into_iter().map(|one| one.app).filter(|one| app.is_none_or(|a| a == one));
     let stats = join_all(wanted.map(async |app| client.stats(&app).await)).await;
     // The app was removed in the meantime.

@@ -28,6 +28,7 @@ mod ingress;
 mod jobs;
 mod old_logs;
 mod people;
+mod projects;
 mod receivers;
 mod seeing;
 mod snapshots;

@@ -41,6 +41,7 @@ mod pods;
 mod poison;
 mod ports;
 mod project_files;
+mod projects;
 mod prometheus;
 mod registries;
 mod reload;

@@ -14,6 +14,7 @@ use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::logins::login;
 use crate::agent::progress::Progress;
+use crate::agent::projects::confine::check_pull;
 use crate::agent::rpc::{Answer, Request};
 use crate::agent::submit::not_in_registry;
 use crate::api::{
@@ -69,6 +70,8 @@ impl<E: Engine> Images for Agent<E> {
     async fn pull_image(&self, asker: &Asker, request: PullImage) -> Result<PulledImage, ApiError> {
         let cluster = self.cluster()?;
         let PullImage { reference } = request;
+        let asked = reference.clone();
+        cluster.confine(asker, move |state, member| check_pull(state, member, &asked)).await?;
         let what = format!("pull {reference}");
         let result = self.pull_newest(&cluster, reference).await;
         self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;

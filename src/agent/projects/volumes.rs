@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::entries::entries;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::stored::managed::read_all;
 use crate::api::{ApiError, Volumes};
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::logic::quota::Quota;
 use crate::logic::state::State;
-use crate::model::{AppName, ProjectEntry, StoredKind};
+use crate::model::{AppName, ProjectEntry};
 
 /// Interval between measurements. Docker reads the size of every file in every volume.
 const ROUND: Duration = Duration::from_secs(300);
@@ -36,8 +36,7 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
 
 /// Returns the projects with a limit for the size of their volumes.
 fn limited(state: &State) -> BTreeSet<AppName> {
-    let entries = read_all(state, StoredKind::Project).into_values();
-    let limited = entries.filter_map(|entry| match entry {
+    let limited = entries(state).filter_map(|entry| match entry {
         ProjectEntry::Limits { app, limits } => limits.volume_size.map(|_| app),
         ProjectEntry::Role { .. } | ProjectEntry::Volumes { .. } => None,
     });

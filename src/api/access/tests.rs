@@ -1,7 +1,9 @@
 //! Checks every route with every listener and client. The permissions are repeated here, so that a new or changed route
 //! has to be reviewed.
 
-use std::collections::BTreeMap;
+mod members;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,8 +23,8 @@ const SOCKET: u8 = 4;
 const ALL: u8 = VIEWERS | OPERATORS | SOCKET;
 const CHANGE: u8 = OPERATORS | SOCKET;
 
-/// Every route with its permitted clients.
-const WHO: [(&str, u8); 87] = [
+/// Every route with its permitted clients, except for members.
+const WHO: &[(&str, u8)] = &[
     ("/v1/status", ALL),
     ("/v1/init", SOCKET),
     ("/v1/join", SOCKET),
@@ -110,7 +112,44 @@ const WHO: [(&str, u8); 87] = [
     ("/v1/compose/clean", SOCKET),
     ("/v1/compose/{app}", SOCKET),
     ("/metrics", ALL),
+    ("/v1/me", ALL),
+    ("/v1/projects", ALL),
+    ("/v1/projects/{app}", ALL),
+    ("/v1/projects/{app}/grant", CHANGE),
+    ("/v1/projects/{app}/revoke", CHANGE),
+    ("/v1/projects/{app}/limits", CHANGE),
+    ("/v1/git", ALL),
+    ("/v1/git/plan", CHANGE),
+    ("/v1/git/set", CHANGE),
+    ("/v1/git/remove", CHANGE),
+    ("/v1/apps/{app}/git", ALL),
+    ("/v1/apps/{app}/git/approve", CHANGE),
+    ("/v1/apps/{app}/git/sync", CHANGE),
+    ("/v1/trends", ALL),
+    ("/v1/apps/{app}/trends", ALL),
+    ("/v1/dashboard", ALL),
+    ("/v1/dashboard/enable", CHANGE),
+    ("/v1/dashboard/disable", CHANGE),
+    ("/v1/dashboard/link", ALL),
+    ("/v1/dashboard/revoke", CHANGE),
+    ("/v1/apps/{app}/preview", CHANGE),
+    ("/v1/apps/{app}/apply", CHANGE),
 ];
+
+/// Returns a path with values for its parameters.
+fn filled(path: &str) -> String {
+    let names = [
+        ("host", "alpha"),
+        ("app", "shop"),
+        ("which", "1"),
+        ("from", "1"),
+        ("to", "2"),
+        ("name", "site"),
+    ];
+    names
+        .into_iter()
+        .fold(path.to_owned(), |path, (key, name)| path.replace(&format!("{{{key}}}"), name))
+}
 
 fn caller(role: Role) -> Caller {
     Caller {
@@ -208,26 +247,16 @@ fn revision(secret: &str) -> Revision {
 
 #[test]
 fn every_route_is_in_the_list_of_who_may() {
-    let routes: Vec<&str> = routes().iter().map(|route| route.path).collect();
-    let listed: Vec<&str> = WHO.iter().map(|(path, _)| *path).collect();
+    let routes: BTreeSet<&str> = routes().iter().map(|route| route.path).collect();
+    let listed: BTreeSet<&str> = WHO.iter().map(|(path, _)| *path).collect();
     assert_eq!(routes, listed);
 }
 
 #[tokio::test]
 async fn every_asker_gets_from_every_listener_what_it_may_and_no_more() {
     let running = Running::new().await;
-    for (path, may) in WHO {
-        let names = [
-            ("host", "alpha"),
-            ("app", "shop"),
-            ("which", "1"),
-            ("from", "1"),
-            ("to", "2"),
-            ("name", "site"),
-        ];
-        let real = names
-            .into_iter()
-            .fold(path.to_owned(), |path, (key, name)| path.replace(&format!("{{{key}}}"), name));
+    for &(path, may) in WHO {
+        let real = filled(path);
         let mut n_methods = 0;
         for method in ["GET", "POST"] {
             for who in [VIEWERS, OPERATORS, SOCKET] {

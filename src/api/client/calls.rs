@@ -63,7 +63,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn operators(&self) -> Result<Vec<OperatorView>, ClientError> {
-        self.get("/v1/operators", ASK).await
+        self.get("/v1/operators?all=true", ASK).await
     }
 
     /// [`crate::api::Backend::create_operator`].

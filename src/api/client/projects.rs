@@ -1,7 +1,7 @@
 //! Roles and limits of projects.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{GrantRole, Me, Named, ProjectChanged, ProjectView, SetLimits};
+use crate::api::{GrantRole, Me, Named, Node, ProjectChanged, ProjectView, SetLimits};
 use crate::model::AppName;
 
 impl Client {
@@ -12,6 +12,18 @@ impl Client {
     /// See [`Client::status`].
     pub async fn me(&self) -> Result<Me, ClientError> {
         self.get("/v1/me", WORK).await
+    }
+
+    /// Like [`Client::nodes`], but returns none for a member, who may not see them.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn visible_nodes(&self) -> Result<Vec<Node>, ClientError> {
+        self.nodes().await.or_else(|error| match error.is_forbidden() {
+            true => Ok(Vec::new()),
+            false => Err(error),
+        })
     }
 
     /// [`crate::api::Projects::projects`].

@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::{Asker_, Shared_, stream as respond};
+use super::{Asker_, Me_, Shared_, stream as respond};
 use crate::api::builds::{BUILD_HEADER, BuildOptions, decode_answers, serve};
 use crate::api::{ApiError, Told};
 use crate::docker::steps::Steps;
@@ -26,9 +26,11 @@ fn options(headers: &HeaderMap) -> Result<BuildOptions, ApiError> {
 pub(super) async fn plain(
     State(shared): Shared_,
     Extension(asker): Asker_,
+    Extension(me): Me_,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
+    me.require_deployer()?;
     let build = options(&headers)?.image;
     let events = shared.backend.build(&asker, build, None, context(body)).await?;
     Ok(respond(text(events), shared.stop))
@@ -80,9 +82,11 @@ fn text(
 pub(super) async fn interactive(
     State(shared): Shared_,
     Extension(asker): Asker_,
+    Extension(me): Me_,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
+    me.require_deployer()?;
     let BuildOptions { image, host } = options(&headers)?;
     let (context, output) = serve::context(&image);
     let events = shared.backend.build(&asker, image, host, context).await?;

@@ -19,9 +19,13 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::members::{Needed, while_allowed};
 use crate::api::console::{CONSOLE_HEADER, Frame, Frames, decode_frames, from_header};
-use crate::api::shared::{Asker_, Shared, Shared_};
-use crate::api::{ApiError, Asker, Backend};
+use crate::api::shared::{Asker_, Me_, Shared, Shared_};
+use crate::api::{
+    ApiError, Asker, AttachRequest, Backend, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
+};
+use crate::model::{AppName, ProjectRole};
 
 /// Maximum time to read the rest of the input after a program has ended.
 const LINGER: Duration = Duration::from_secs(5);
@@ -30,12 +34,42 @@ const LINGER: Duration = Duration::from_secs(5);
 type Open<T> =
     for<'a> fn(&'a dyn Backend, &'a Asker, T, Frames) -> BoxFuture<'a, Result<Frames, ApiError>>;
 
+/// A request for a session, which requires the role `deployer` in its app.
+pub(super) trait OfApp {
+    fn app(&self) -> &AppName;
+}
+
+macro_rules! of_app {
+    ($($request:ty),*) => {
+        $(impl OfApp for $request {
+            fn app(&self) -> &AppName {
+                &self.app
+            }
+        })*
+    };
+}
+
+of_app!(ExecRequest, AttachRequest, CopyRequest, ForwardRequest, FillVolume);
+
 /// Returns the handler for one kind of session.
-pub(super) fn session<T: DeserializeOwned + Send + 'static>(open: Open<T>) -> MethodRouter<Shared> {
+pub(super) fn session<T: OfApp + DeserializeOwned + Send + 'static>(
+    open: Open<T>,
+) -> MethodRouter<Shared> {
     post(
-        move |State(shared): Shared_, Extension(asker): Asker_, headers: HeaderMap, body: Body| async move {
+        move |State(shared): Shared_,
+              Extension(asker): Asker_,
+              Extension(me): Me_,
+              headers: HeaderMap,
+              body: Body| async move {
             let (input, rest) = typed(body);
-            let open = async |request| open(&*shared.backend, &asker, request, input).await;
+            let open = async |request: T| {
+                me.require(request.app(), ProjectRole::Deployer)?;
+                let needed = Needed::from([(request.app().clone(), ProjectRole::Deployer)]);
+                // Both directions, because a client that reads nothing could still type.
+                let input = while_allowed(&shared, &asker, needed.clone(), input);
+                let output = open(&*shared.backend, &asker, request, input).await?;
+                Ok(while_allowed(&shared, &asker, needed, output))
+            };
             answer(question(&headers), open, rest, shared.stop.clone()).await
         },
     )

@@ -7,8 +7,8 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
-use super::{Asker_, Shared_, json, with_body};
-use crate::api::ApiError;
+use super::{Asker_, Me_, Shared_, json, with_body};
+use crate::api::{ApiError, PullImage};
 
 #[derive(Deserialize)]
 pub(super) struct Which {
@@ -37,8 +37,17 @@ pub(super) async fn remove(
     with_body(body, async |request| shared.backend.remove_images(&asker, request).await).await
 }
 
-pub(super) async fn pull(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
-    with_body(body, async |request| shared.backend.pull_image(&asker, request).await).await
+pub(super) async fn pull(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    body: Body,
+) -> Response {
+    with_body(body, async |request: PullImage| {
+        me.require_deployer()?;
+        shared.backend.pull_image(&asker, request).await
+    })
+    .await
 }
 
 pub(super) async fn push(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {

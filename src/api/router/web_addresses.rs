@@ -5,10 +5,17 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 
-use super::{Asker_, Shared_, json, with_body};
+use super::{Asker_, Me_, Shared_, json, with_body};
+use crate::api::WebAddressesView;
 
-pub(super) async fn all(State(shared): Shared_) -> Response {
-    json(shared.backend.web_addresses().await)
+pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response {
+    json(shared.backend.web_addresses().await.map(|all| {
+        if !me.is_member() {
+            return all;
+        }
+        let sites = all.sites.into_iter().filter(|site| me.sees(&site.app)).collect();
+        WebAddressesView { sites, acme: None, certificates: Vec::new(), problems: <_>::default() }
+    }))
 }
 
 pub(super) async fn authority(State(shared): Shared_) -> Response {

@@ -37,7 +37,7 @@ impl Builders {
     /// If the agent does not respond.
     pub(super) async fn find(client: &Client, translation: &Translation) -> Result<Self, CliError> {
         let needs_any = !translation.builds.is_empty();
-        Ok(Self::among(if needs_any { client.nodes().await? } else { Vec::new() }))
+        Ok(Self::among(if needs_any { client.visible_nodes().await? } else { Vec::new() }))
     }
 
     fn among(nodes: Vec<Node>) -> Self {

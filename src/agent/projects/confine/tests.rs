@@ -1,0 +1,212 @@
+//! What members may deploy, from Compose files.
+
+use super::*;
+use crate::compose::{LoadOptions, load};
+use crate::logic::testing::{Cluster, app, bind};
+use crate::model::{Extras, FileSpec, SealedRevision, WallSeconds};
+use crate::translate::{Context, translate};
+
+/// Translates a file whose service `web` has `keys`, followed by `rest` at the top level.
+fn file(app: &str, keys: &str, rest: &str) -> Revision {
+    let text = format!("name: {app}\nservices:\n  web: {{image: nginx, {keys}}}\n{rest}\n");
+    let options = LoadOptions {
+        files: vec!["-".into()],
+        stdin: Some(text.into()),
+        working_directory: env!("CARGO_MANIFEST_DIR").into(),
+        ..LoadOptions::default()
+    };
+    let loaded = load(&options).unwrap_or_else(|failed| panic!("{failed}"));
+    let context =
+        Context { host: "h1".into(), remote: false, command: "up".into(), at: WallSeconds(0) };
+    Revision { sequence: 1, ..translate(&loaded.project, &context).revision }
+}
+
+/// Returns a cluster with other projects, some of whose names start with `shop`.
+fn shared() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    let keys =
+        "ports: ['8080:80'], x-ingress: blog.example.org, container_name: db, volumes: [data:/a]";
+    cluster.submit(file("blog", keys, "volumes: {data: {name: shop_taken}}"));
+    cluster.submit(file("shop_eu", "x-ingress: '*.eu.example.org'", ""));
+    cluster.submit(file("shop-api", "", ""));
+    cluster
+}
+
+fn messages(cluster: &Cluster, asked: &Revision) -> Vec<String> {
+    let from = cluster.state.winner(&app()).map(SealedRevision::id);
+    refused(&cluster.state, asked, from).into_iter().map(|refusal| refusal.message).collect()
+}
+
+/// Checks that exactly one refusal is returned and contains `words`, or none if `words` is empty.
+#[track_caller]
+fn check(cluster: &Cluster, keys: &str, rest: &str, words: &str) {
+    let found = messages(cluster, &file("shop", keys, rest));
+    match words {
+        "" => assert_eq!(found, [""; 0], "{keys} {rest}"),
+        _ => {
+            assert!(matches!(&found[..], [one] if one.contains(words)), "{keys} {rest}: {found:?}")
+        }
+    }
+}
+
+#[test]
+fn an_ordinary_file_is_accepted() {
+    let keys = "ports: ['8081:80'], x-ingress: shop.example.org, volumes: [data:/data, /cache], \
+                tmpfs: [/tmp], cap_drop: [ALL], security_opt: ['no-new-privileges:true'], \
+                logging: {driver: local}, container_name: front, networks: [back], \
+                ulimits: {nofile: 4096}, sysctls: {net.core.somaxconn: 1024}";
+    check(&shared(), keys, "  api: {image: nginx}\nvolumes: {data: }\nnetworks: {back: }", "");
+}
+
+#[test]
+fn access_to_the_host_is_refused() {
+    let cluster = shared();
+    for (keys, words) in [
+        ("privileged: true", "service `web` with `privileged: true`"),
+        ("cap_add: [SYS_ADMIN]", "`cap_add: SYS_ADMIN`"),
+        ("devices: ['/dev/sda:/dev/sda']", "the device `/dev/sda`"),
+        ("device_cgroup_rules: ['b *:* rwm']", "`device_cgroup_rules`"),
+        ("volumes: ['/var/run/docker.sock:/s']", "the host path `/var/run/docker.sock`"),
+        ("volumes: ['/:/host:ro']", "the host path `/`"),
+        ("network_mode: host", "`network_mode: host`"),
+        ("pid: host", "`pid: host`"),
+        ("ipc: host", "`ipc: host`"),
+        ("uts: host", "`uts: host`"),
+        ("userns_mode: host", "`userns_mode: host`"),
+        ("cgroup: host", "`cgroup: host`"),
+        ("cgroup_parent: system.slice", "`cgroup_parent: system.slice`"),
+        ("runtime: other", "`runtime: other`"),
+        ("security_opt: ['apparmor=unconfined']", "`security_opt: apparmor=unconfined`"),
+        ("logging: {driver: syslog}", "`logging.driver: syslog`"),
+        ("oom_score_adj: -1000", "`oom_score_adj: -1000`"),
+        ("ulimits: {rtprio: 99}", "`ulimits.rtprio`"),
+        ("post_start: [{command: id, privileged: true}]", "a hook with `privileged: true`"),
+        ("pre_start: [{command: id, privileged: true}]", "`privileged: true`"),
+    ] {
+        check(&cluster, keys, "", words);
+    }
+}
+
+#[test]
+fn what_belongs_to_others_is_refused() {
+    let (cluster, mounts) = (shared(), "volumes: [data:/a]");
+    for (keys, rest, words) in [
+        (mounts, "volumes: {data: {external: true}}", "the external volume `data`"),
+        (mounts, "volumes: {data: {name: blog_data}}", "the volume `blog_data`, whose name"),
+        (mounts, "volumes: {data: {name: shop_taken}}", "the volume `shop_taken`, whose name"),
+        (mounts, "volumes: {data: {name: 'shop_{{.Task.Slot}}'}}", "whose name is outside"),
+        (mounts, "volumes: {data: {name: 'shop_a{{.Task.Slot}}'}}", ""),
+        (mounts, "volumes: {data: {driver_opts: {type: nfs, device: ':/x'}}}", "with the driver"),
+        ("volumes: [eu_data:/a]", "volumes: {eu_data: }", "the volume `shop_eu_data`"),
+        ("networks: [a]", "networks: {a: {external: true}}", "the external network `a`"),
+        ("networks: [a]", "networks: {a: {name: blog_default}}", "the network `blog_default`"),
+        ("secrets: [a]", "secrets: {a: {external: true}}", "the cluster's secret `a`"),
+        ("configs: [a]", "configs: {a: {external: true}}", "the cluster's config `a`"),
+        ("x-ingress: blog.example.org", "", "whose host name another project serves"),
+        ("x-ingress: www.eu.example.org", "", "whose host name another project serves"),
+        ("x-ingress: '*.example.org'", "", "the wildcard address"),
+        ("ports: ['8080:80']", "", "port 8080/tcp, which another project publishes"),
+        ("ports: ['443:443']", "", "the privileged port 443/tcp"),
+        ("container_name: db", "", "the container name `db`"),
+        ("container_name: blog-web-1", "", "the container name `blog-web-1`"),
+        ("gpus: all", "", "devices for service `web`"),
+        ("", "  api-web: {image: nginx}", "the service name `api-web`"),
+    ] {
+        check(&cluster, keys, rest, words);
+    }
+}
+
+#[test]
+fn a_volume_cannot_stand_for_a_host_path() {
+    let volume = "volumes: {data: {driver_opts: {type: none, o: bind, device: /etc}}}";
+    let found = messages(&shared(), &file("shop", "volumes: [data:/a]", volume));
+    assert!(found[0].ends_with("a volume on the host path `/etc`"), "{found:?}");
+}
+
+#[test]
+fn agents_only_send_requests_to_services_of_the_app() {
+    let rule = |url| {
+        format!(
+            "x-autoscale: {{max: 3, metrics: [{{prometheus: '{url}', name: n, per_replica: 5}}]}}"
+        )
+    };
+    check(&shared(), &rule("http://web:9090/metrics"), "", "");
+    check(&shared(), &rule("http://example.org/metrics"), "", "which agents would request");
+}
+
+#[test]
+fn what_only_a_client_of_the_api_can_send_is_refused_too() {
+    let stray = FileSpec {
+        target: "/app/../../x".to_owned(),
+        content: String::new(),
+        uid: 0,
+        gid: 0,
+        mode: 0o644,
+        secret: true,
+        external: None,
+        mount: Some("/app".to_owned()),
+    };
+    let mut asked = file("shop", "", "");
+    let mut web = asked.deployments.remove(&"web".into()).unwrap();
+    web.container.files.push(stray);
+    web.container.labels.insert("muster.step".to_owned(), "0".to_owned());
+    asked.deployments.insert("../web".into(), web);
+    let found = messages(&shared(), &asked).join("\n");
+    for words in ["irregular path", "reserved label `muster.step`", "service name `../web`"] {
+        assert!(found.contains(words), "{found}");
+    }
+}
+
+#[test]
+fn a_locked_service_can_only_be_scaled_or_removed() {
+    let (mut cluster, volumes) = (shared(), "volumes: {data: }");
+    let keys = "privileged: true, volumes: [data:/a]";
+    cluster.submit(file("shop", keys, volumes));
+    cluster.settle();
+    let with_api = |keys: &str| format!("  api: {{image: nginx, {keys}}}\n{volumes}");
+    check(&cluster, &format!("{keys}, scale: 3"), &with_api(""), "");
+    check(&cluster, "", "", "");
+    check(&cluster, &format!("{keys}, command: sh"), volumes, "may not change service `web`");
+    check(&cluster, keys, "volumes: {data: {name: shop_b}}", "may not change service `web`");
+    check(&cluster, keys, &with_api("privileged: true"), "may not deploy service `api`");
+    check(&cluster, keys, &with_api("network_mode: 'service:web'"), "network of service `web`");
+    check(
+        &cluster,
+        keys,
+        &with_api("volumes: [data:/a]"),
+        "write access to the volume `shop_data`",
+    );
+    let (state, web) = (&cluster.state, "web".into());
+    assert!(check_console(state, &app(), &web).is_err());
+    assert_eq!(check_run(state, &app(), &web, &Variant::default()), Ok(()));
+    let shell = Variant { command: Some(vec!["sh".to_owned()]), ..Variant::default() };
+    assert!(check_run(state, &app(), &web, &shell).is_err());
+}
+
+#[test]
+fn a_service_keeps_what_an_operator_gave_it_when_it_changes() {
+    let mut cluster = shared();
+    let keys = "secrets: [a], networks: [a], ports: ['25:25']";
+    let rest = "secrets: {a: {external: true}}\nnetworks: {a: {external: true}}";
+    cluster.submit(file("shop", keys, rest));
+    cluster.settle();
+    check(&cluster, &format!("{keys}, command: sh"), rest, "");
+    let other = "secrets: {a: {external: true, name: b}}\nnetworks: {a: {external: true}}";
+    check(&cluster, keys, other, "the cluster's secret `b`");
+    assert_eq!(check_console(&cluster.state, &app(), &"web".into()), Ok(()));
+    let extras = Box::new(Extras { mounts: vec![bind("/etc")], ..Extras::default() });
+    let run =
+        check_run(&cluster.state, &app(), &"web".into(), &Variant { extras, ..<_>::default() });
+    assert_eq!(run.unwrap_err().message, "members may not use a mount of the host path `/etc`");
+}
+
+#[test]
+fn a_project_only_builds_images_with_its_own_name() {
+    let (cluster, app) = (shared(), app());
+    let neighbors = Neighbors::of(&cluster.state, &app);
+    assert!(neighbors.owns_image("shop-web:1"));
+    for reference in ["nginx", "blog-web:1", "shop-api-web:1", "shop-x/web:1"] {
+        assert!(!neighbors.owns_image(reference), "{reference}");
+    }
+    assert!(neighbors.use_image("docker.io/library/nginx:latest"));
+}

@@ -1,0 +1,191 @@
+//! Finds the settings that give a container control over its host, or access to the host's files. Pure.
+//!
+//! The settings of a container are destructured, so that a new one has to be reviewed here before the code compiles.
+
+use crate::model::{
+    ContainerSpec, Deployment, Extras, FileSpec, Hook, Mount, MountSource, Revision, ServiceName,
+    Tuning, clean_path,
+};
+
+/// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
+const LOG_DRIVERS: [&str; 4] = ["", "json-file", "local", "none"];
+/// Limits that let a process take precedence over those of the host.
+const PRIORITY_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
+/// Security options that only take permissions away.
+const SAFE_OPTIONS: [&str; 3] =
+    ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
+
+/// Returns what gives a service or job access to its host, as in "it has …". Empty if there is no such service.
+pub(super) fn of_service(revision: &Revision, service: &ServiceName) -> Vec<String> {
+    let Some(deployment) = revision.deployment(service) else { return Vec::new() };
+    let mut found = of_deployment(revision, deployment);
+    let is_open = |leader: &&ServiceName| {
+        revision.deployment(leader).is_some_and(|one| !of_deployment(revision, one).is_empty())
+    };
+    let leader = deployment.joins.as_ref().filter(is_open);
+    found.extend(leader.map(|leader| format!("the network of service `{leader}`")));
+    found
+}
+
+/// Returns the same for the options of a one-off container.
+pub(super) fn of_run(revision: &Revision, extras: &Extras) -> Vec<String> {
+    let (mounts, cap_add) = (extras.mounts.clone(), extras.cap_add.clone());
+    let labels = extras.labels.clone();
+    of_container(revision, &ContainerSpec { mounts, cap_add, labels, ..ContainerSpec::default() })
+}
+
+fn of_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
+    let containers = deployment.containers().flat_map(|one| of_container(revision, one));
+    let hooks = deployment.backup.before.iter().chain(&deployment.backup.after);
+    let mut found: Vec<String> = containers.chain(privileged_hook(hooks)).collect();
+    found.sort();
+    found.dedup();
+    found
+}
+
+fn of_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
+    let ContainerSpec {
+        labels,
+        mounts,
+        files,
+        privileged,
+        cap_add,
+        security_opt,
+        ulimits,
+        devices,
+        pid,
+        ipc,
+        userns,
+        network_mode,
+        runtime,
+        logging,
+        oom_score_adj,
+        tuning,
+        hooks,
+        // Shared with other projects, but without access to the host: see `claims`.
+        device_requests: _,
+        // Docker only accepts those of the container's own namespaces.
+        sysctls: _,
+        image: _,
+        pull_policy: _,
+        command: _,
+        entrypoint: _,
+        environment: _,
+        user: _,
+        group_add: _,
+        working_dir: _,
+        hostname: _,
+        domainname: _,
+        health: _,
+        resources: _,
+        stop_signal: _,
+        stop_grace_ms: _,
+        init: _,
+        read_only: _,
+        cap_drop: _,
+        extra_hosts: _,
+        dns: _,
+        dns_search: _,
+        dns_opt: _,
+        shm_size: _,
+        tty: _,
+        stdin_open: _,
+        stdin_once: _,
+        expose: _,
+        templates: _,
+    } = container;
+    let options = security_opt.iter().filter(|one| !SAFE_OPTIONS.contains(&one.as_str()));
+    let priorities = ulimits.keys().filter(|name| PRIORITY_ULIMITS.contains(&name.as_str()));
+    let own_labels = labels.keys().filter(|key| key.starts_with("muster."));
+    let single = [
+        privileged.then(|| "`privileged: true`".to_owned()),
+        other_than("pid", pid.as_ref(), &[]),
+        other_than("ipc", ipc.as_ref(), &["private", "shareable", "none"]),
+        other_than("userns_mode", userns.as_ref(), &[]),
+        other_than("network_mode", network_mode.as_ref(), &["none"]),
+        other_than("runtime", runtime.as_ref(), &["runc"]),
+        other_than("logging.driver", logging.as_ref().map(|(driver, _)| driver), &LOG_DRIVERS),
+        oom_score_adj.filter(|score| *score < 0).map(|score| format!("`oom_score_adj: {score}`")),
+        privileged_hook(hooks.post_start.iter().chain(&hooks.pre_stop)),
+    ];
+    (single.into_iter().flatten())
+        .chain(cap_add.iter().map(|capability| format!("`cap_add: {capability}`")))
+        .chain(options.map(|option| format!("`security_opt: {}`", start_of(option))))
+        .chain(priorities.map(|name| format!("`ulimits.{name}`")))
+        .chain(own_labels.map(|key| format!("the reserved label `{key}`")))
+        .chain(devices.iter().map(|(path, ..)| format!("the device `{path}`")))
+        .chain(mounts.iter().filter_map(|mount| host_path(revision, mount)))
+        .chain(files.iter().filter_map(stray_file))
+        .chain(of_tuning(tuning))
+        .collect()
+}
+
+fn of_tuning(tuning: &Tuning) -> impl Iterator<Item = String> + use<> {
+    let Tuning {
+        annotations,
+        cgroup,
+        cgroup_parent,
+        cpu_rt_period,
+        cpu_rt_runtime,
+        device_cgroup_rules,
+        oom_kill_disable,
+        uts,
+        cpu_period: _,
+        cpu_quota: _,
+        cpuset: _,
+        memory_swap: _,
+        memory_swappiness: _,
+        storage_opt: _,
+        block_io: _,
+    } = tuning;
+    let keys = [
+        // Runtimes read options from them.
+        ("annotations", !annotations.is_empty()),
+        ("cpu_rt_period", cpu_rt_period.is_some()),
+        ("cpu_rt_runtime", cpu_rt_runtime.is_some()),
+        ("device_cgroup_rules", !device_cgroup_rules.is_empty()),
+        ("oom_kill_disable", *oom_kill_disable),
+    ];
+    let values = [
+        other_than("cgroup", cgroup.as_ref(), &["private"]),
+        other_than("cgroup_parent", cgroup_parent.as_ref(), &[]),
+        other_than("uts", uts.as_ref(), &[]),
+    ];
+    let keys = keys.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| format!("`{key}`"));
+    keys.chain(values.into_iter().flatten())
+}
+
+/// Describes a setting unless it is unset or has one of the allowed values.
+fn other_than(key: &str, value: Option<&String>, allowed: &[&str]) -> Option<String> {
+    let value = value.filter(|value| !value.is_empty() && !allowed.contains(&value.as_str()))?;
+    Some(format!("`{key}: {value}`"))
+}
+
+/// Omits the content of a seccomp profile.
+fn start_of(option: &str) -> &str {
+    option.split('{').next().unwrap_or(option)
+}
+
+fn privileged_hook<'h>(mut hooks: impl Iterator<Item = &'h Hook>) -> Option<String> {
+    hooks.any(|hook| hook.privileged).then(|| "a hook with `privileged: true`".to_owned())
+}
+
+fn host_path(revision: &Revision, mount: &Mount) -> Option<String> {
+    match &mount.source {
+        MountSource::Bind { path, .. } => Some(format!("a mount of the host path `{path}`")),
+        MountSource::Volume { name, .. } => {
+            let spec = revision.volumes.get(name)?;
+            // `//server/share` is on a file server.
+            let is_disk = |device: &&String| device.starts_with('/') && !device.starts_with("//");
+            let disk = spec.driver_opts.get("device").filter(is_disk).cloned();
+            Some(format!("a volume on the host path `{}`", spec.bound_path().or(disk)?))
+        }
+        MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
+    }
+}
+
+/// Agents write the files of a folder to the host by their path below the folder.
+fn stray_file(file: &FileSpec) -> Option<String> {
+    let is_stray = file.mount.is_some() && clean_path(&file.target) != file.target;
+    is_stray.then(|| format!("a file with the irregular path `{}`", file.target))
+}

@@ -1,0 +1,122 @@
+//! Checks every route with members. The routes that are open to them are repeated here, so that each has to be
+//! reviewed.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::api::console::{CONSOLE_HEADER, to_header};
+use crate::model::ProjectRole::{Admin, Deployer, Viewer};
+
+/// Routes that every member may use. They filter their response, or it concerns no app.
+const OPEN: &[&str] = &[
+    "/v1/status",
+    "/v1/operators/renew",
+    "/v1/networks",
+    "/v1/apps",
+    "/v1/images",
+    "/v1/volumes",
+    "/v1/ingress",
+    "/v1/ingress/ca",
+    "/v1/me",
+    "/v1/projects",
+    "/v1/git",
+    "/v1/openapi.json",
+    "/v1/dashboard/link",
+];
+
+/// Routes that require a role in the app that the request names. All others are closed to members.
+const IN_PROJECT: &[(&str, ProjectRole)] = &[
+    ("/v1/apps/{app}", Viewer),
+    ("/v1/apps/{app}/revision", Viewer),
+    ("/v1/apps/{app}/stats", Viewer),
+    ("/v1/apps/{app}/autoscale", Viewer),
+    ("/v1/apps/{app}/history", Viewer),
+    ("/v1/apps/{app}/revisions/{which}", Viewer),
+    ("/v1/apps/{app}/diff/{from}/{to}", Viewer),
+    ("/v1/apps/{app}/jobs", Viewer),
+    ("/v1/apps/{app}/trends", Viewer),
+    ("/v1/apps/{app}/git", Viewer),
+    ("/v1/projects/{app}", Viewer),
+    ("/v1/plan", Viewer),
+    ("/v1/logs", Viewer),
+    ("/v1/events", Viewer),
+    ("/v1/submit", Deployer),
+    ("/v1/runs/start", Deployer),
+    ("/v1/runs/forget", Deployer),
+    ("/v1/exec", Deployer),
+    ("/v1/attach", Deployer),
+    ("/v1/copy", Deployer),
+    ("/v1/forward", Deployer),
+    ("/v1/volumes/fill", Deployer),
+    ("/v1/apps/{app}/git/approve", Deployer),
+    ("/v1/apps/{app}/git/sync", Deployer),
+    ("/v1/apps/{app}/preview", Deployer),
+    ("/v1/apps/{app}/apply", Deployer),
+    ("/v1/projects/{app}/grant", Admin),
+    ("/v1/projects/{app}/revoke", Admin),
+];
+
+/// Routes for the deployers of any project. The agent checks the name of the image.
+const FOR_IMAGES: [&str; 3] = ["/v1/build", "/v1/builds", "/v1/images/pull"];
+
+/// Returns a request about `shop` that every route can read.
+fn body(path: &str) -> Value {
+    match path {
+        "/v1/plan" => json!(revision("")),
+        "/v1/submit" => json!({"revision": revision(""), "expected": null, "command": "up"}),
+        _ => json!({
+            "app": "shop", "of": "web", "name": "web", "run": 1, "service": "web", "services": [],
+            "hook": {"command": ["true"]}, "step": {"look": {"path": "/"}}, "key": "data",
+            "host": "alpha", "owner": [0, 0], "mode": 0, "reference": "nginx", "names": ["theirs"],
+            "follow": false, "unused": false, "dry_run": false,
+        }),
+    }
+}
+
+/// Returns true if a route refuses a member, and checks that the refusal is recorded.
+async fn is_refused(running: &Running, path: &str) -> bool {
+    let (real, body) = (filled(path), body(path));
+    let (question, body) = (to_header(&body).unwrap(), body.to_string());
+    running.backend.state().refused.clear();
+    let mut is_refused = false;
+    for method in ["GET", "POST"] {
+        let request = format!(
+            "{method} {real} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
+             {CONSOLE_HEADER}: {question}\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        is_refused |= converse(running.call(Role::Member), &request).await.0 == 403;
+    }
+    assert_eq!(running.backend.state().refused.len(), usize::from(is_refused), "{path}");
+    is_refused
+}
+
+#[tokio::test]
+async fn a_member_is_refused_by_every_route_that_is_not_open_to_its_role() {
+    let running = Running::new().await;
+    let roles =
+        [("blog", Admin), ("blog", Viewer), ("shop", Viewer), ("shop", Deployer), ("shop", Admin)];
+    for (app, role) in roles {
+        running.backend.state().roles = BTreeMap::from([(app.into(), role)]);
+        for path in routes().iter().map(|route| route.path) {
+            let needed = IN_PROJECT.iter().find(|(listed, _)| *listed == path);
+            let may = OPEN.contains(&path)
+                || FOR_IMAGES.contains(&path) && role >= Deployer
+                || needed.is_some_and(|(_, needed)| app == "shop" && role >= *needed);
+            assert_eq!(is_refused(&running, path).await, !may, "{path} for the {role} of {app}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_deployers_of_a_project_see_its_secrets() {
+    let running = Running::new().await;
+    running.backend.state().apps.insert("shop".into(), (revision("c2VjcmV0").into(), 0));
+    for (role, sees) in [(Viewer, false), (Deployer, true)] {
+        running.backend.state().roles =
+            BTreeMap::from([("shop".into(), role), ("blog".into(), Admin)]);
+        let request = "GET /v1/apps/shop/revision HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+        let (status, seen) = converse(running.call(Role::Member), request).await;
+        assert_eq!((status, seen.contains("c2VjcmV0")), (200, sees));
+    }
+}

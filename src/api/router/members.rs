@@ -1,0 +1,194 @@
+//! Routes that members share with operators, but whose path names no app: checks the app in the request, or filters the
+//! response. Streams of members end when they lose their role.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use futures_util::{StreamExt, future, stream};
+
+use super::{Asker_, Me_, Shared, Shared_, json, stream_with_body, with_body};
+use crate::api::{
+    ApiError, Asker, Backend, EventsQuery, ForgetRun, LogsQuery, PlanQuery, StartRun,
+    SubmitRequest, Told, secrets,
+};
+use crate::docker::BoxStream;
+use crate::model::{AppName, ProjectRole, SealedRevision};
+
+/// Interval at which the roles of a member with an open stream are checked.
+const RECHECK: Duration = Duration::from_secs(1);
+
+/// The roles that a stream requires.
+pub(super) type Needed = BTreeMap<AppName, ProjectRole>;
+
+/// Ends a stream with an error once a member no longer has one of these roles.
+pub(super) fn while_allowed<T: Send + 'static>(
+    shared: &Shared,
+    asker: &Asker,
+    needed: Needed,
+    items: BoxStream<Result<T, ApiError>>,
+) -> BoxStream<Result<T, ApiError>> {
+    if asker.member().is_none() {
+        return items;
+    }
+    let watch = Watch { backend: shared.backend.clone(), asker: asker.clone(), needed };
+    let revoked = Box::pin(watch.clone().until_revoked());
+    Box::pin(stream::unfold(Some((items, revoked, watch)), |state| async {
+        let (mut items, mut revoked, watch) = state?;
+        // Both branches are cancel-safe: dropping `next` loses no item, and `revoked` is kept.
+        let next = tokio::select! {
+            biased;
+            error = &mut revoked => Err(error),
+            item = items.next() => Ok(item),
+        };
+        match next {
+            Ok(Some(item)) => Some((item, Some((items, revoked, watch)))),
+            // A session also ends when its input is cut off, and the user should learn why.
+            Ok(None) => Some((Err(watch.check().await.err()?), None)),
+            Err(error) => Some((Err(error), None)),
+        }
+    }))
+}
+
+/// The roles that a client needs for an open stream.
+#[derive(Clone)]
+struct Watch {
+    backend: Arc<dyn Backend>,
+    asker: Asker,
+    needed: Needed,
+}
+
+impl Watch {
+    async fn check(&self) -> Result<(), ApiError> {
+        let me = self.asker.me(&*self.backend).await?;
+        self.needed.iter().try_for_each(|(app, role)| me.require(app, *role))
+    }
+
+    async fn until_revoked(self) -> ApiError {
+        loop {
+            tokio::time::sleep(RECHECK).await;
+            if let Err(error) = self.check().await {
+                return error;
+            }
+        }
+    }
+}
+
+pub(super) async fn apps(State(shared): Shared_, Extension(me): Me_) -> Response {
+    json(shared.backend.apps().await.map(|mut apps| {
+        apps.retain(|one| me.sees(&one.app));
+        apps
+    }))
+}
+
+pub(super) async fn networks(State(shared): Shared_, Extension(me): Me_) -> Response {
+    json(shared.backend.networks().await.map(|mut networks| {
+        networks.retain(|one| me.sees(&one.app));
+        networks
+    }))
+}
+
+pub(super) async fn plan(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    query: Result<Query<PlanQuery>, QueryRejection>,
+    body: Body,
+) -> Response {
+    let query = query.map(|Query(query)| query).unwrap_or_default();
+    with_body(body, async |revision: SealedRevision| {
+        me.require(&revision.app, ProjectRole::Viewer)?;
+        let current = match secrets::are_hidden_from(&me, &revision.app) {
+            true => shared.backend.revision(&revision.app).await.ok(),
+            false => None,
+        };
+        let revision = secrets::put_back(revision, current.as_ref());
+        shared.backend.plan(&asker, revision, query).await
+    })
+    .await
+}
+
+pub(super) async fn submit(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    body: Body,
+) -> Response {
+    with_body(body, async |request: SubmitRequest| {
+        me.require_submit(&request.revision)?;
+        shared.backend.submit(&asker, request).await
+    })
+    .await
+}
+
+pub(super) async fn start_run(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    body: Body,
+) -> Response {
+    with_body(body, async |request: StartRun| {
+        me.require(&request.app, ProjectRole::Deployer)?;
+        shared.backend.start_run(&asker, request).await
+    })
+    .await
+}
+
+pub(super) async fn forget_run(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    body: Body,
+) -> Response {
+    with_body(body, async |request: ForgetRun| {
+        me.require(&request.app, ProjectRole::Deployer)?;
+        shared.backend.forget_run(&asker, request).await
+    })
+    .await
+}
+
+pub(super) async fn logs(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    body: Body,
+) -> Response {
+    let lines = async |query: LogsQuery| {
+        me.require(&query.app, ProjectRole::Viewer)?;
+        let needed = Needed::from([(query.app.clone(), ProjectRole::Viewer)]);
+        Ok(while_allowed(&shared, &asker, needed, shared.backend.logs(query).await?))
+    };
+    stream_with_body(body, lines, shared.stop.clone()).await
+}
+
+/// Members get the events of the projects that they have when the stream starts.
+pub(super) async fn events(
+    State(shared): Shared_,
+    Extension(asker): Asker_,
+    Extension(me): Me_,
+    body: Body,
+) -> Response {
+    let events = async |query: EventsQuery| {
+        let apps: Vec<AppName> = match &query.app {
+            Some(app) => me.require(app, ProjectRole::Viewer).map(|()| vec![app.clone()])?,
+            None => me.projects.keys().cloned().collect(),
+        };
+        let needed: Needed = apps.iter().map(|app| (app.clone(), ProjectRole::Viewer)).collect();
+        let is_member = me.is_member();
+        let events = shared.backend.events(query).await?.filter(move |item| {
+            future::ready(match item {
+                Ok(Told::Line(event)) if is_member => {
+                    event.app.as_ref().is_some_and(|app| apps.contains(app))
+                }
+                Ok(Told::Line(_) | Told::Host(_)) | Err(_) => true,
+            })
+        });
+        Ok(while_allowed(&shared, &asker, needed, Box::pin(events)))
+    };
+    stream_with_body(body, events, shared.stop.clone()).await
+}
