@@ -59,6 +59,7 @@ mod stored;
 mod subnets;
 mod systemd;
 mod transfers;
+mod trends;
 mod turns;
 mod updates;
 mod upgrade;

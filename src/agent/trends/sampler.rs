@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::connections::{Connections, Started};
@@ -48,7 +47,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, folder: P
 async fn save<E: Engine>(cluster: &Arc<Cluster<E>>, folder: &Path) {
     let (cluster, folder) = (Arc::clone(cluster), folder.to_owned());
     let write = move || cluster.trends.save(&folder, &cluster.host);
-    if let Ok(Err(error)) = spawn_blocking(write).await {
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
         tracing::warn!(%error, "cannot store the history of resource usage");
     }
 }
@@ -83,7 +82,7 @@ impl Sampler {
         let owners: Vec<Started> = owners.map(|one| (one.id.clone(), one.started)).collect();
         let mut connections = std::mem::take(&mut self.connections);
         let count = move || (connections.count(Path::new("/proc"), &owners), connections);
-        let (open, connections) = spawn_blocking(count).await.unwrap_or_default();
+        let (open, connections) = tokio::task::spawn_blocking(count).await.unwrap_or_default();
         self.connections = connections;
         open
     }

@@ -14,7 +14,7 @@ type Period = Result<Query<TrendsQuery>, QueryRejection>;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route { path: "/v1/trends", access: Access::Look, handler: get(of_hosts) },
-        Route { path: "/v1/apps/{app}/trends", access: Access::Look, handler: get(of_app) },
+        Route { path: "/v1/apps/{app}/trends", access: Access::LookApp, handler: get(of_app) },
     ]
 }
 
