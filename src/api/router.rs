@@ -9,6 +9,7 @@ mod dashboard;
 mod git_deploys;
 mod images;
 mod members;
+mod openapi;
 mod projects;
 mod stored;
 mod trends;
@@ -194,6 +195,7 @@ pub(super) fn routes() -> Vec<Route> {
             .into_iter()
             .flatten(),
     );
+    routes.extend(openapi::routes());
     routes
 }
 

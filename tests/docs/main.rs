@@ -6,4 +6,5 @@
 mod commands;
 mod examples;
 mod markdown;
+mod openapi;
 mod reference;

@@ -47,5 +47,10 @@ fn the_page_of_metrics_lists_all() {
 
 #[test]
 fn the_page_of_the_api_lists_every_route() {
-    lists_all("api.md", &["src/api/router.rs"], "/v1/");
+    let files =
+        fs::read_dir(root().join("src/api/router")).unwrap().map(|file| file.unwrap().path());
+    let files: Vec<_> = files.filter(|path| path.is_file()).collect();
+    let others = ["src/api/router.rs", "src/dashboard/routes.rs"];
+    let files = files.iter().map(|path| path.to_str().unwrap()).chain(others);
+    lists_all("api.md", &files.collect::<Vec<_>>(), "/v1/");
 }

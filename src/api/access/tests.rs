@@ -134,6 +134,7 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/dashboard/revoke", CHANGE),
     ("/v1/apps/{app}/preview", CHANGE),
     ("/v1/apps/{app}/apply", CHANGE),
+    ("/v1/openapi.json", ALL),
 ];
 
 /// Returns a path with values for its parameters.
