@@ -59,7 +59,8 @@ impl Planner<'_> {
                 self.away.push(kept);
                 continue;
             }
-            if target.spec_hash == kept.spec_hash {
+            // A retry may have to wait for a dependency. Only the old revision shows that it is still due.
+            if target.spec_hash == kept.spec_hash && !self.stale.contains(&kept.replica) {
                 kept.revision = target.revision.id().clone();
             }
             // A plan of an older coordinator contains none.

@@ -1,7 +1,7 @@
 //! Dependencies: conditions, restarts, and the order of removal.
 
 use super::*;
-use crate::model::{Deployment, Health, Life, ReplicaStatus};
+use crate::model::{Deployment, Health, Life, ReplicaStatus, RestartPolicy};
 
 /// `web` depends on `db` with `restart: true`; `db` has this image.
 fn followed(sequence: u64, db: &str, web: &str) -> Revision {
@@ -103,6 +103,36 @@ fn an_update_waits_until_a_new_migration_has_completed() {
     assert_eq!(run(2, Phase::Running), Some(1));
     assert_eq!(run(2, Phase::Failed), Some(1));
     assert_eq!(run(3, Phase::Completed), Some(2));
+}
+
+#[test]
+fn a_retry_that_waits_for_a_migration_is_not_forgotten() {
+    let release = |n: u64| {
+        let mut web =
+            Deployment { life: Life::OneShot, attempt: n as u32, ..deployment("tests", 1) };
+        web.restart = RestartPolicy::Never;
+        let condition = Condition::CompletedSuccessfully;
+        web.depends_on
+            .insert("db".into(), Dependency { condition, required: true, restart: false });
+        let migration = Deployment { life: Life::OneShot, ..deployment(&format!("db:{n}"), 1) };
+        revision(n, &[("db", migration), ("web", web)])
+    };
+    let mut cluster = Cluster::new(2);
+    let mut run = |n: Option<u64>, migration: Phase| {
+        n.into_iter().for_each(|n| _ = cluster.submit(release(n)));
+        for _ in 0..5 {
+            cluster.plan();
+            cluster.report(|status| {
+                let is_migration = status.replica.service.as_str() == "db";
+                status.phase = if is_migration { migration } else { Phase::Failed };
+                (status.ready, status.exit_code) = (false, Some(i64::from(!is_migration)));
+            });
+        }
+        generations(&cluster.current(), "web").into_iter().max()
+    };
+    assert_eq!(run(Some(1), Phase::Completed), Some(1));
+    assert_eq!(run(Some(2), Phase::Running), Some(1));
+    assert_eq!(run(None, Phase::Completed), Some(2));
 }
 
 /// Reports the status of each replica, modified by `change` for `db`.
