@@ -1,6 +1,7 @@
 //! Maps HTTP requests to calls of [`Backend`], and results to JSON. Makes no decisions.
 
 mod backups;
+mod bodies;
 mod builds;
 mod care;
 mod compose;
@@ -19,34 +20,22 @@ mod web_addresses;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use bytes::BytesMut;
-use futures_util::StreamExt;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
+use self::bodies::{json, with_body};
 use super::access::{Access, Asker, Route};
 use super::shared::{Asker_, Me_, Shared, Shared_};
-use super::wire::{STOPPING, encode_item};
-use super::{ApiError, Backend, ErrorKind, RemoveRequest, Told, secrets};
-use crate::docker::BoxStream;
+use super::{ApiError, Backend, ErrorKind, RemoveRequest, secrets};
 use crate::model::{AppName, Role};
-
-/// Maximum size of a JSON body in bytes. A revision contains its configs and secrets, each up to about 1 MB.
-const BODY_MAX: usize = 64 * 1024 * 1024;
-
-/// Timeout for the next part of a request body.
-const READ: Duration = Duration::from_secs(30);
 
 /// Default path that Prometheus scrapes.
 pub(super) const METRICS: &str = "/metrics";
@@ -351,98 +340,5 @@ pub(super) async fn no_such_endpoint() -> ApiError {
             "check with `muster version` that the agent and the command line have the same version"
                 .to_owned(),
         ),
-    }
-}
-
-async fn with_body<T, A, F>(body: Body, call: F) -> Response
-where
-    T: DeserializeOwned,
-    A: Serialize,
-    F: AsyncFnOnce(T) -> Result<A, ApiError>,
-{
-    match read(body).await {
-        Ok(request) => json(call(request).await),
-        Err(error) => error.into_response(),
-    }
-}
-
-async fn stream_with_body<T, A, F>(body: Body, call: F, stop: CancellationToken) -> Response
-where
-    T: DeserializeOwned,
-    A: Serialize + Send + 'static,
-    F: AsyncFnOnce(T) -> Result<BoxStream<Result<Told<A>, ApiError>>, ApiError>,
-{
-    let query = match read(body).await {
-        Ok(query) => query,
-        Err(error) => return error.into_response(),
-    };
-    match call(query).await {
-        Ok(items) => stream(items, stop),
-        Err(error) => error.into_response(),
-    }
-}
-
-async fn read<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
-    read_up_to(BODY_MAX, body).await
-}
-
-async fn read_up_to<T: DeserializeOwned>(limit: usize, body: Body) -> Result<T, ApiError> {
-    let unread =
-        |why: &dyn std::fmt::Display| ApiError::user(format!("cannot read the request: {why}"));
-    let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::new());
-    loop {
-        let piece = timeout(READ, pieces.next()).await;
-        match piece.map_err(|_| unread(&"timed out"))? {
-            None => break,
-            Some(Ok(piece)) if bytes.len() + piece.len() <= limit => {
-                bytes.extend_from_slice(&piece);
-            }
-            Some(Ok(_)) => return Err(unread(&"too large")),
-            Some(Err(error)) => return Err(unread(&error)),
-        }
-    }
-    serde_json::from_slice(&bytes)
-        .map_err(|error| ApiError::user(format!("invalid request: {error}")))
-}
-
-fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {
-    match answer {
-        Ok(answer) => axum::Json(answer).into_response(),
-        Err(error) => error.into_response(),
-    }
-}
-
-fn stream<T: Serialize + Send + 'static>(
-    items: BoxStream<Result<Told<T>, ApiError>>,
-    stop: CancellationToken,
-) -> Response {
-    let lines = futures_util::stream::unfold(Some((items, stop)), |state| async {
-        let (mut items, stop) = state?;
-        // Both branches are cancel-safe: dropping `next` loses no item. Streams also end when the agent stops, which
-        // clients must not mistake for the end of the output.
-        let item = tokio::select! {
-            biased;
-            () = stop.cancelled() => Err(ApiError::cluster(STOPPING)),
-            item = items.next() => item?,
-        };
-        let rest = item.is_ok().then_some((items, stop));
-        Some((encode_item(item), rest))
-    });
-    let body = Body::from_stream(lines.map(Ok::<_, std::convert::Infallible>));
-    ([(header::CONTENT_TYPE, "application/jsonl")], body).into_response()
-}
-
-impl IntoResponse for ApiError {
-    fn into_response(self) -> Response {
-        let status = match self.kind {
-            ErrorKind::User => StatusCode::BAD_REQUEST,
-            ErrorKind::Forbidden => StatusCode::FORBIDDEN,
-            ErrorKind::Conflict => StatusCode::CONFLICT,
-            ErrorKind::NotFound => StatusCode::NOT_FOUND,
-            ErrorKind::NotInCluster => StatusCode::PRECONDITION_FAILED,
-            ErrorKind::Cluster => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        // The extension lets the access check record refusals by handlers.
-        (status, Extension(self.clone()), axum::Json(self)).into_response()
     }
 }

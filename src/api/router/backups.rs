@@ -4,7 +4,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
-use super::{Shared_, json, read_up_to};
+use super::Shared_;
+use super::bodies::{json, read_up_to};
 use crate::api::BACKUP_MAX;
 
 pub(super) async fn backup(State(shared): Shared_) -> Response {

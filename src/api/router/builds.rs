@@ -9,7 +9,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::{Asker_, Me_, Shared_, stream as respond};
+use super::bodies::stream as respond;
+use super::{Asker_, Me_, Shared_};
 use crate::api::builds::{BUILD_HEADER, BuildOptions, decode_answers, serve};
 use crate::api::{ApiError, Told};
 use crate::docker::steps::Steps;

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 
-use super::{Access, Asker_, Route, Shared_, json, with_body};
+use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
 use crate::api::actions::Draft;
 use crate::api::{
     ActionPreview, ApiError, AppAction, ApplyAction, ErrorKind, Named, PlanQuery, SubmitRequest,
@@ -69,12 +69,14 @@ async fn preview(
 async fn apply(
     State(s): Shared_,
     Extension(asker): Asker_,
+    Extension(me): Me_,
     Path(app): Path<String>,
     body: Body,
 ) -> Response {
     with_body(body, async |ApplyAction { action, expected }| {
         let app = AppName::new(app);
         let request = action.draft(&*s.backend, &app).await?.into_request()?;
+        me.require_submit(&request.revision)?;
         // A submit without `expected` replaces any revision, but this plan was for a new app.
         let exists = async || s.backend.revision(&app).await.is_ok_and(|r| r.intent == Intent::Run);
         if expected.is_none() && exists().await {

@@ -12,7 +12,8 @@ use axum::extract::{Query, State};
 use axum::response::Response;
 use futures_util::{StreamExt, future, stream};
 
-use super::{Asker_, Me_, Shared, Shared_, json, stream_with_body, with_body};
+use super::bodies::{json, stream_with_body, with_body};
+use super::{Asker_, Me_, Shared, Shared_};
 use crate::api::{
     ApiError, Asker, Backend, EventsQuery, ForgetRun, LogsQuery, PlanQuery, StartRun,
     SubmitRequest, Told, secrets,
