@@ -19,7 +19,7 @@ use crate::model::{
 };
 
 /// Commands whose revision comes from the Compose file. The others keep the images of an existing revision.
-const FROM_FILE: [&str; 3] = ["up", "create", "plan"];
+const FROM_FILE: [&str; 4] = ["up", "create", "plan", "apply"];
 
 /// The digest of a tag.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +106,8 @@ impl<E: Engine> Agent<E> {
     ) -> Result<SealedRevision, ApiError> {
         let is_pulled =
             |core: &Core| core.state().stored().any(|(name, _)| name.kind == StoredKind::Image);
-        let is_from_file = FROM_FILE.contains(&revision.origin.command.as_str());
+        let command = revision.origin.command.split(' ').next().unwrap_or_default();
+        let is_from_file = FROM_FILE.contains(&command);
         if !is_from_file || !cluster.core.look(is_pulled).await? {
             return Ok(revision);
         }
