@@ -7,7 +7,7 @@ set -euo pipefail
 
 # Command and the package that brings it on Debian and Ubuntu, in the order of installation.
 readonly NEEDS=(
-  cc:gcc make:make curl:curl
+  cc:gcc make:make curl:curl git:git
   ip:iproute2 iptables:iptables nft:nftables
   unshare:util-linux nsenter:util-linux setsid:util-linux flock:util-linux
   dockerd:docker.io containerd:containerd runc:runc docker:docker.io
