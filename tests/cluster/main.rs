@@ -15,6 +15,7 @@ mod cluster;
 mod consoles;
 mod copies;
 mod cuts;
+mod dashboard;
 mod data;
 mod databases;
 mod develop;

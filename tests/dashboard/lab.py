@@ -14,7 +14,7 @@ from .browser import PAGE, REPOSITORY, TIMEOUT_MS, BrowserTest, heading
 
 LAB = REPOSITORY / "tests/cluster/lab.sh"
 MUSTER = os.environ.get("MUSTER", str(REPOSITORY / "target/debug/muster"))
-PORT = 7947
+PORT = 7443
 
 
 def lab(*arguments: str, folder: Path | None = None) -> str:
@@ -56,7 +56,7 @@ class LabTest(BrowserTest):
         temporary = tempfile.TemporaryDirectory()
         cls.addClassCleanup(temporary.cleanup)
         cls.folder = Path(temporary.name)
-        muster("dashboard", "enable")
+        muster("dashboard", "enable", "--port", str(PORT))
         await_dashboard()
         super().setUpClass()
 

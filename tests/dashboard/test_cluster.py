@@ -122,7 +122,7 @@ class OnCluster(LabTest):
             "": "Replicas ready",
             "apps/blog": "1 of 1 ready",
             "apps/blog/history": "Revision 1",
-            "apps/blog/events": "is ready",
+            "apps/blog/events": "is healthy",
             "apps/blog/graphs": "Connections",
             "apps/blog/project": "no limit",
             "hosts/h2": "blog/writer/1",

@@ -2,12 +2,12 @@
 
 export const UNKNOWN = "–";
 
-const formats = [0, 1, 2, 3].map((digits) => new Intl.NumberFormat("en", { maximumFractionDigits: digits }));
-
 /** Formats a number with about three significant digits, and all digits before the point. */
 export function number(value) {
   if (!Number.isFinite(value)) return UNKNOWN;
-  return formats[[100, 10, 0.1].filter((limit) => value < limit).length].format(value);
+  // Starting `Intl.NumberFormat` would delay the first view.
+  const text = String(Number(value.toFixed([100, 10, 0.1].filter((limit) => value < limit).length)));
+  return value < 100 ? text : text.replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
 export function bytes(value) {
