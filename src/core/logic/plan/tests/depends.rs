@@ -80,16 +80,17 @@ fn a_death_of_the_host_of_one_that_is_followed_replaces_nothing_else() {
     assert!(untouched >= 2, "{:?}", short(&last));
 }
 
+/// `web` waits for the completion of `db`, a migration that changes with every release.
+fn with_migration(n: u64, mut web: Deployment) -> Revision {
+    let condition = Condition::CompletedSuccessfully;
+    web.depends_on.insert("db".into(), Dependency { condition, required: true, restart: false });
+    let migration = Deployment { life: Life::OneShot, ..deployment(&format!("db:{n}"), 1) };
+    revision(n, &[("db", migration), ("web", web)])
+}
+
 #[test]
 fn an_update_waits_until_a_new_migration_has_completed() {
-    let release = |n: u64| {
-        let mut web = deployment(&format!("web:{n}"), 1);
-        let condition = Condition::CompletedSuccessfully;
-        web.depends_on
-            .insert("db".into(), Dependency { condition, required: true, restart: false });
-        let migration = Deployment { life: Life::OneShot, ..deployment(&format!("db:{n}"), 1) };
-        revision(n, &[("db", migration), ("web", web)])
-    };
+    let release = |n: u64| with_migration(n, deployment(&format!("web:{n}"), 1));
     let mut cluster = Cluster::new(2);
     let mut run = |n: u64, phase: Phase| {
         cluster.submit(release(n));
