@@ -32,7 +32,7 @@ const FILE: &str = r#"services:
 fn trends(cluster: &Cluster, path: &str) -> TrendsView {
     let url = format!("http://muster/v1/{path}");
     let text = cluster.exec("h1", &["curl", "-fsS", "--unix-socket", "/run/muster.sock", &url]);
-    serde_json::from_str(&text.success()).unwrap()
+    serde_json::from_str(&text.success()).expect("the agent responds with JSON")
 }
 
 fn is_positive(list: &[Option<f64>]) -> bool {

@@ -109,18 +109,14 @@ fn an_update_waits_until_a_new_migration_has_completed() {
 #[test]
 fn a_retry_that_waits_for_a_migration_is_not_forgotten() {
     let release = |n: u64| {
-        let mut web =
-            Deployment { life: Life::OneShot, attempt: n as u32, ..deployment("tests", 1) };
-        web.restart = RestartPolicy::Never;
-        let condition = Condition::CompletedSuccessfully;
-        web.depends_on
-            .insert("db".into(), Dependency { condition, required: true, restart: false });
-        let migration = Deployment { life: Life::OneShot, ..deployment(&format!("db:{n}"), 1) };
-        revision(n, &[("db", migration), ("web", web)])
+        let (life, restart, attempt) = (Life::OneShot, RestartPolicy::Never, n as u32);
+        with_migration(n, Deployment { life, restart, attempt, ..deployment("tests", 1) })
     };
     let mut cluster = Cluster::new(2);
     let mut run = |n: Option<u64>, migration: Phase| {
-        n.into_iter().for_each(|n| _ = cluster.submit(release(n)));
+        if let Some(n) = n {
+            cluster.submit(release(n));
+        }
         for _ in 0..5 {
             cluster.plan();
             cluster.report(|status| {
