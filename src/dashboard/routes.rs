@@ -83,7 +83,9 @@ async fn check_origin(request: Request, next: Next) -> Response {
     let is_ours = match (text("sec-fetch-site"), text("origin")) {
         (Some(site), _) => matches!(site, "same-origin" | "none"),
         (None, Some(origin)) => {
-            origin.split_once("://").is_some_and(|(_, host)| Some(host) == text("host"))
+            // HTTP/2 has the host in the URI.
+            let own = text("host").or(request.uri().authority().map(|host| host.as_str()));
+            origin.split_once("://").is_some_and(|(_, host)| Some(host) == own)
         }
         // Not a browser.
         (None, None) => true,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
@@ -31,10 +32,15 @@ const CONNECTIONS: usize = 512;
 const CONNECTIONS_OF_ONE: usize = 128;
 /// Timeout for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Timeout for the headers of a request, which also closes idle connections.
+/// Timeout for the headers of a request, which also closes idle connections. With HTTP/2, the interval of pings.
 const READ: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, which would fail again immediately if there are no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Name of HTTP/2 in the handshake. It loads the page over one connection, and allows more than six open log streams.
+const HTTP_2: &[u8] = b"h2";
+/// Maximum number of concurrent requests on an HTTP/2 connection.
+const STREAMS: u32 = 100;
 
 /// The certificate of a server.
 #[derive(Debug, Clone)]
@@ -51,7 +57,9 @@ impl Tls {
         let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?.with_no_client_auth();
-        Ok(Self(Arc::new(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key))))))
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        config.alpn_protocols = vec![HTTP_2.to_vec(), b"http/1.1".to_vec()];
+        Ok(Self(Arc::new(config)))
     }
 }
 
@@ -71,7 +79,8 @@ pub fn serve(
                 Ok((stream, address)) => {
                     let Some(browser) = limits.admit(address) else { continue };
                     let tls = tls.as_ref().map(|tls| tls.borrow().clone());
-                    tasks.spawn_until_stop("browser", answer(stream, tls, router.clone(), browser));
+                    let answer = answer(stream, tls, router.clone(), browser, Tasks(tasks.clone()));
+                    tasks.spawn_until_stop("browser", answer);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -106,15 +115,31 @@ impl Limits {
     }
 }
 
-async fn answer(stream: TcpStream, tls: Option<Tls>, router: Router, browser: Browser) {
+/// Runs the requests of HTTP/2 connections.
+#[derive(Clone)]
+struct Tasks(Supervisor);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Tasks {
+    fn execute(&self, request: F) {
+        self.0.spawn_until_stop("browser request", request);
+    }
+}
+
+async fn answer(
+    stream: TcpStream,
+    tls: Option<Tls>,
+    router: Router,
+    browser: Browser,
+    tasks: Tasks,
+) {
     // Without it, responses are only slower.
     let _ = stream.set_nodelay(true);
-    let stream: Box<dyn Duplex> = match tls {
-        None => Box::new(stream),
+    let (is_http_2, stream): (bool, Box<dyn Duplex>) = match tls {
+        None => (false, Box::new(stream)),
         Some(Tls(config)) => {
             let accepted = timeout(HANDSHAKE, TlsAcceptor::from(config).accept(stream)).await;
             let Ok(Ok(stream)) = accepted else { return };
-            Box::new(stream)
+            (stream.get_ref().1.alpn_protocol() == Some(HTTP_2), Box::new(stream))
         }
     };
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
@@ -122,12 +147,17 @@ async fn answer(stream: TcpStream, tls: Option<Tls>, router: Router, browser: Br
         // A router is always ready.
         router.clone().call(request)
     });
-    let connection = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(READ)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades();
-    if let Err(error) = connection.await {
+    let (stream, timer) = (TokioIo::new(stream), TokioTimer::new());
+    let ended = if is_http_2 {
+        let mut builder = http2::Builder::new(tasks);
+        builder.timer(timer).max_concurrent_streams(STREAMS).keep_alive_interval(READ);
+        builder.serve_connection(stream, service).await
+    } else {
+        let mut builder = http1::Builder::new();
+        builder.timer(timer).header_read_timeout(READ);
+        builder.serve_connection(stream, service).with_upgrades().await
+    };
+    if let Err(error) = ended {
         tracing::debug!(%error, "a browser disconnected early");
     }
 }

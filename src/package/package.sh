@@ -80,7 +80,8 @@ pack() { # PROGRAM ARCHITECTURE NATIVE
   "$native" completion fish >"$root/usr/share/fish/vendor_completions.d/muster.fish"
   "$native" completion man "$root/usr/share/man/man1" >/dev/null
   gzip --best --no-name "$root"/usr/share/man/man1/*
-  cp "$REPOSITORY/LICENSE" "$root/usr/share/doc/muster/copyright"
+  # The program contains the libraries of the dashboard.
+  cat "$REPOSITORY/LICENSE" "$REPOSITORY"/src/dashboard/page/vendor/LICENSE-* >"$root/usr/share/doc/muster/copyright"
   cp "$HERE"/deb/{postinst,prerm,postrm} "$root/DEBIAN/"
   size=$(du -sk "$root/usr" | cut -f1)
   sed -e "s/@VERSION@/$(version)/" -e "s/@ARCHITECTURE@/$architecture/" -e "s/@SIZE@/$size/" \

@@ -19,6 +19,7 @@ source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/moves.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/web.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/visits.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/wan.sh"
+source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/dashboard.sh"
 
 export MUSTER_LAB_NAME=bench
 MUSTER=${MUSTER:-$REPOSITORY/target/release/muster}
@@ -29,8 +30,8 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves
-                                examples web visits install deaths updates (all of these; the last takes a
-                                quarter of an hour), soak (half an hour),
+                                examples web visits dashboard install deaths updates (all of these; the last
+                                takes a quarter of an hour), soak (half an hour),
                 previous (beside an earlier version)
 environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
@@ -425,9 +426,9 @@ bench_install() {
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits install deaths updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|install|deaths|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

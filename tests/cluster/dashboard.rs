@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::cluster::{Cluster, MUSTER};
-use crate::lab::say;
 
 /// Has Playwright and axe-core. Created by `setup.sh`.
 const PYTHON: &str = "target/dashboard-tools/bin/python";
@@ -33,7 +32,4 @@ fn people_use_the_dashboard_in_a_browser() {
         .output()
         .expect("`timeout` is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    for figure in String::from_utf8_lossy(&output.stdout).lines() {
-        say(figure);
-    }
 }

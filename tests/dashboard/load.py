@@ -1,17 +1,25 @@
-"""Prints the CPU usage of an agent with ten open pages. A measurement that `make test` does not run."""
+"""Measures the dashboard for `make bench FIGURES=dashboard`. Prints a name and a value on each line."""
 
 import os
+import statistics
 import time
 from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
 from .browser import visit
-from .lab import LabTest, lab
+from .lab import LabTest, lab, new_link
 from .test_cluster import BLOG
 
 SECONDS = 60
 VIEWS = ["", "", "", "", "apps", "apps/blog", "apps/blog/logs", "apps/blog/graphs", "hosts", "events"]
+ROUNDS = 9
+
+# Notes when the overview first shows an app, in milliseconds since the navigation began.
+WATCH_FIRST_VIEW = """window.firstView = new Promise((resolve) => {
+  const check = () => document.querySelector(".tiles a") && requestAnimationFrame(() => resolve(performance.now()));
+  new MutationObserver(check).observe(document, { childList: true, subtree: true });
+})"""
 
 
 def cpu_seconds(pid: str) -> float:
@@ -19,21 +27,41 @@ def cpu_seconds(pid: str) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def measure(what: str, page: Page) -> None:
+def cpu_percent(page: Page) -> float:
     pid = lab("pid", "h1", "agent")
     used, began = cpu_seconds(pid), time.monotonic()
     # Unlike `sleep`, this keeps handling the events of the browser.
     page.wait_for_timeout(1000 * SECONDS)
-    print(f"figure: agent {what}: {100 * (cpu_seconds(pid) - used) / (time.monotonic() - began):.1f} % of a core")
+    return 100 * (cpu_seconds(pid) - used) / (time.monotonic() - began)
+
+
+def first_view_ms(page: Page) -> float:
+    expect(page.locator(".tiles")).to_contain_text("blog")
+    return float(page.evaluate("firstView"))
 
 
 class Load(LabTest):
-    def test_ten_pages(self) -> None:
+    def test_figures(self) -> None:
         self.deploy("blog", BLOG)
         blank = self.browser.new_page()
-        measure("without pages", blank)
+        print(f"cpu_without_pages {cpu_percent(blank):.1f}")
+        self.measure_first_view()
         for n, view in enumerate(VIEWS):
             page = self.sign_in(f"person{n}", "viewer")
             visit(page, view)
             expect(page.locator(".card").first).to_be_visible()
-        measure(f"with {len(VIEWS)} pages", blank)
+        print(f"cpu_with_pages {cpu_percent(blank):.1f}")
+
+    def measure_first_view(self) -> None:
+        signing_in, signed_in = [], []
+        for _ in range(ROUNDS):
+            # A new profile has no cache, no connection and no session.
+            page = self.browser.new_page(ignore_https_errors=True)
+            page.add_init_script(WATCH_FIRST_VIEW)
+            page.goto(new_link("gus", "viewer"))
+            signing_in.append(first_view_ms(page))
+            page.reload()
+            signed_in.append(first_view_ms(page))
+            page.close()
+        print(f"first_view {statistics.median(signing_in):.0f}")
+        print(f"reload {statistics.median(signed_in):.0f}")

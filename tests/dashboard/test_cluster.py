@@ -1,7 +1,6 @@
 """The page on a real cluster of two hosts, as people with different roles use it."""
 
 import re
-import statistics
 
 from playwright.sync_api import Page, expect
 
@@ -30,12 +29,6 @@ SHOP = """services:
       replicas: 2
       update_config: {parallelism: 1, delay: 3s, monitor: 1s}
 """
-
-# Notes when the overview first shows an app, in milliseconds since the navigation began.
-WATCH_FIRST_VIEW = """window.firstView = new Promise((resolve) => {
-  const check = () => document.querySelector(".tiles a") && requestAnimationFrame(() => resolve(performance.now()));
-  new MutationObserver(check).observe(document, { childList: true, subtree: true });
-})"""
 
 
 class OnCluster(LabTest):
@@ -210,17 +203,8 @@ class OnCluster(LabTest):
         expect(card(page, "writer")).to_contain_text("1 of 1 ready")
 
     def test_the_first_view_does_not_load_the_terminal(self) -> None:
-        times = []
-        for _ in range(5):
-            url = new_link("gus", "viewer")
-            # A new profile has no cache, no connection and no session.
-            page = self.browser.new_page(ignore_https_errors=True)
-            page.add_init_script(WATCH_FIRST_VIEW)
-            page.goto(url)
-            expect(page.locator(".tiles")).to_contain_text("blog")
-            times.append(page.evaluate("firstView"))
-            loaded = page.evaluate("performance.getEntriesByType('resource').map((entry) => entry.name)")
-            self.assertEqual([name for name in loaded if "xterm" in name], [])
-            page.close()
-        each = ", ".join(f"{time:.0f}" for time in times)
-        print(f"figure: first view with sign-in and no cache: median {statistics.median(times):.0f} ms ({each})")
+        page = self.sign_in("gus", "viewer")
+        expect(page.locator(".tiles")).to_contain_text("blog")
+        loaded = page.evaluate("performance.getEntriesByType('resource').map((entry) => entry.name)")
+        self.assertTrue(any("main.js" in name for name in loaded), loaded)
+        self.assertEqual([name for name in loaded if "xterm" in name], [])
