@@ -53,15 +53,19 @@ class Load(LabTest):
         print(f"cpu_with_pages {cpu_percent(blank):.1f}")
 
     def measure_first_view(self) -> None:
-        signing_in, signed_in = [], []
+        times: dict[str, list[float]] = {"new_window": [], "open_tab": [], "reload": []}
         for _ in range(ROUNDS):
-            # A new profile has no cache, no connection and no session.
-            page = self.browser.new_page(ignore_https_errors=True)
-            page.add_init_script(WATCH_FIRST_VIEW)
-            page.goto(new_link("gus", "viewer"))
-            signing_in.append(first_view_ms(page))
-            page.reload()
-            signed_in.append(first_view_ms(page))
-            page.close()
-        print(f"first_view {statistics.median(signing_in):.0f}")
-        print(f"reload {statistics.median(signed_in):.0f}")
+            for name in ("new_window", "open_tab"):
+                # A new profile has no cache, no connection and no session.
+                page = self.browser.new_page(ignore_https_errors=True)
+                page.add_init_script(WATCH_FIRST_VIEW)
+                if name == "open_tab":
+                    # Chromium is still starting the processes of the window, on the same cores as the hosts.
+                    page.wait_for_timeout(1000)
+                page.goto(new_link(name, "viewer"))
+                times[name].append(first_view_ms(page))
+                page.reload()
+                times["reload"].append(first_view_ms(page))
+                page.close()
+        for name, each in times.items():
+            print(f"{name} {statistics.median(each):.0f}")
