@@ -168,7 +168,7 @@ pub const SEALED: &str = "only the Compose file itself is available here";
 /// the files of this machine.
 ///
 /// # Errors
-/// As [`load`]. Every reference to a required file is an error.
+/// As [`load()`]. Every reference to a required file is an error.
 pub fn load_sealed(options: &LoadOptions) -> Result<Loaded, Failed> {
     let mut loader = Loader::new(options);
     loader.report.seal();
