@@ -125,10 +125,7 @@ impl<E: Engine> GitDeploys for Agent<E> {
         request: ApproveCommit,
     ) -> Result<GitAccepted, ApiError> {
         let what = format!("deploy approve {app} {}", short_commit(&request.commit));
-        let by = match asker {
-            Asker::Local => None,
-            Asker::Operator(caller) => Some(caller.name.clone()),
-        };
+        let by = asker.name();
         let approve = |followed: &Followed, number| {
             let commit = steps::approvable(followed, &request.commit)?;
             let approval = Some(Approval { number, commit, by });

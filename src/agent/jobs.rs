@@ -149,10 +149,7 @@ impl<E: Engine> Agent<E> {
         app: &AppName,
         wish: RunWish,
     ) -> Result<u64, ApiError> {
-        let by = match asker {
-            Asker::Local => None,
-            Asker::Operator(caller) => Some(caller.name.clone()),
-        };
+        let by = asker.name();
         let of = app.clone();
         let asked = cluster.changes.draft(move |core| {
             let number = core.next_request(&of);

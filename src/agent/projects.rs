@@ -25,9 +25,7 @@ use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::logic::quota::Quota;
 use crate::logic::state::State;
-use crate::model::{
-    AppName, Intent, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role,
-};
+use crate::model::{AppName, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role};
 
 /// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
 const MEMBERS_MAX: usize = 200;
@@ -40,13 +38,16 @@ impl<E: Engine> Projects for Agent<E> {
     }
 
     async fn projects(&self) -> Result<Vec<ProjectView>, ApiError> {
-        self.cluster()?.core.look(|core| all(core.state()).into_values().collect()).await
+        self.cluster()?
+            .core
+            .look(|core| select(core.state(), |_| true).into_values().collect())
+            .await
     }
 
     async fn project(&self, app: &AppName) -> Result<ProjectView, ApiError> {
         let cluster = self.cluster()?;
         let name = app.clone();
-        let found = cluster.core.look(move |core| all(core.state()).remove(&name)).await?;
+        let found = cluster.core.look(move |core| find(core.state(), &name)).await?;
         let mut project = found.ok_or_else(|| ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no project `{app}` in this cluster"),
@@ -166,26 +167,23 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-fn is_deployed(state: &State, app: &AppName) -> bool {
-    state.winner(app).is_some_and(|revision| revision.intent == Intent::Run)
-}
-
 /// Returns a project without its members.
 fn view(state: &State, app: &AppName) -> ProjectView {
     let quota = Quota::of(state, app).unwrap_or_default();
     let volume_size = quota.volume_size.filter(|_| quota.limits.volume_size.is_some());
     ProjectView {
         app: app.clone(),
-        deployed: is_deployed(state, app),
+        deployed: limits::current(state, app).is_some(),
         members: BTreeMap::new(),
         limits: quota.limits,
         usage: ProjectAmounts { volume_size, ..limits::usage(state, app) },
     }
 }
 
-/// Returns every project that has an app, a member or a limit.
-fn all(state: &State) -> BTreeMap<AppName, ProjectView> {
-    let deployed = state.apps().filter(|app| is_deployed(state, app));
+/// Returns the wanted projects that have an app, a member or a limit.
+fn select(state: &State, is_wanted: impl Fn(&AppName) -> bool) -> BTreeMap<AppName, ProjectView> {
+    let deployed =
+        state.apps().filter(|app| is_wanted(app) && limits::current(state, app).is_some());
     let mut all: BTreeMap<_, _> = deployed.map(|app| (app.clone(), view(state, app))).collect();
     for entry in entries(state) {
         let (app, member) = match entry {
@@ -193,13 +191,19 @@ fn all(state: &State) -> BTreeMap<AppName, ProjectView> {
             ProjectEntry::Limits { app, limits: _ } => (app, None),
             ProjectEntry::Volumes { .. } => continue,
         };
-        all.entry(app).or_insert_with_key(|app| view(state, app)).members.extend(member);
+        if is_wanted(&app) {
+            all.entry(app).or_insert_with_key(|app| view(state, app)).members.extend(member);
+        }
     }
     all
 }
 
+fn find(state: &State, app: &AppName) -> Option<ProjectView> {
+    select(state, |other| other == app).remove(app)
+}
+
 fn one(state: &State, app: &AppName) -> ProjectView {
-    all(state).remove(app).unwrap_or_else(|| view(state, app))
+    find(state, app).unwrap_or_else(|| view(state, app))
 }
 
 /// Formats limits for the audit log.
@@ -210,9 +214,7 @@ fn amounts(limits: ProjectAmounts) -> String {
 
 /// Rejects a name that Compose does not accept for a project.
 fn check_app(app: &AppName) -> Result<(), ApiError> {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let name = app.as_str();
-    if name.starts_with(is_plain) && name.chars().all(|c| is_plain(c) || matches!(c, '-' | '_')) {
+    if app.is_valid() {
         return Ok(());
     }
     Err(ApiError::user(format!("invalid project name `{app}`"))

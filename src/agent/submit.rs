@@ -53,10 +53,7 @@ impl<E: Engine> Agent<E> {
         asker: &Asker,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
-        request.by = match asker {
-            Asker::Local => None,
-            Asker::Operator(caller) => Some(caller.name.clone()),
-        };
+        request.by = asker.name();
         request.asked = Some(cluster.host.clone());
         if asker.member().is_some() {
             asker.me(self).await?.require_submit(&request.revision)?;

@@ -48,6 +48,14 @@ impl Asker {
         }
     }
 
+    /// Returns the name of a remote operator, or `None` for a user of the socket.
+    pub fn name(&self) -> Option<String> {
+        match self {
+            Self::Local => None,
+            Self::Operator(caller) => Some(caller.name.clone()),
+        }
+    }
+
     /// Returns the name of the client if it has the role `member`.
     pub fn member(&self) -> Option<&str> {
         match self {
@@ -142,6 +150,10 @@ pub(super) struct Route {
 }
 
 impl Route {
+    pub(super) fn new(access: Access, path: &'static str, handler: MethodRouter<Shared>) -> Self {
+        Self { path, access, handler }
+    }
+
     /// Returns path and handler, protected by the access check.
     pub(super) fn guarded(self, shared: &Shared) -> (&'static str, MethodRouter<Shared>) {
         let Self { path, access, handler } = self;

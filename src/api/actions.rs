@@ -5,7 +5,7 @@ mod editor;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, ApiError, Backend, Change, PlanPreview, SubmitRequest, edits};
-use crate::model::{AppName, HostId, Origin, Revision, RevisionId, SealedRevision, WallSeconds};
+use crate::model::{AppName, Revision, RevisionId, SealedRevision, WallSeconds};
 
 /// A change of an app.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +111,7 @@ impl AppAction {
             }
             Self::Restart { services } => {
                 let current = backend.revision(app).await?;
-                let mut revision = open(&current)?;
+                let mut revision = edits::open(&current)?;
                 for service in edits::restart(&mut revision, edits::select(&current, &services)?) {
                     restarts.push(Change {
                         action: Action::Replace,
@@ -127,13 +127,13 @@ impl AppAction {
             Self::Scale { service, replicas } => {
                 let current = backend.revision(app).await?;
                 edits::check_running(&current)?;
-                let mut revision = open(&current)?;
+                let mut revision = edits::open(&current)?;
                 edits::scale(&mut revision, &service, replicas)?;
                 request(revision, Some(&current), "scale")
             }
             Self::Rollback { revision } => {
                 let old = backend.revision_at(app, &revision).await?;
-                let mut revision = open(&old)?;
+                let mut revision = edits::open(&old)?;
                 edits::start_all(&mut revision);
                 request(revision, None, &format!("rollback to {}", old.sequence)).retrying()
             }
@@ -155,20 +155,8 @@ impl Draft {
     }
 }
 
-fn open(sealed: &SealedRevision) -> Result<Revision, ApiError> {
-    sealed.open().map_err(|error| {
-        ApiError::user(format!("app `{}` cannot be changed from here: {error}", sealed.app))
-            .hint("update muster on this host, then repeat")
-    })
-}
-
 fn request(revision: Revision, base: Option<&SealedRevision>, command: &str) -> SubmitRequest {
-    let origin = origin(revision.origin.host.clone(), command);
+    let now = WallSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
     let expected = base.map(|base| base.id().clone());
-    SubmitRequest::new(Revision { origin, ..revision }, expected, command)
-}
-
-fn origin(host: HostId, command: &str) -> Origin {
-    let at = WallSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
-    Origin { host, command: command.to_owned(), at, by: None, asked: None }
+    SubmitRequest::new(edits::with_origin(revision, command, now), expected, command)
 }

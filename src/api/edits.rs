@@ -4,12 +4,30 @@ use std::collections::BTreeSet;
 
 use super::{ApiError, one_of};
 use crate::model::{
-    AskedReplicas, Autoscale, ContainerAction, ContainerRequest, Intent, Replicas, Revision,
-    ServiceName,
+    AskedReplicas, Autoscale, ContainerAction, ContainerRequest, Intent, Origin, Replicas,
+    Revision, SealedRevision, ServiceName, WallSeconds,
 };
 
 /// Maximum number of replicas of a service; more is probably a typo.
 const REPLICAS_MAX: u32 = 10_000;
+
+/// Returns an editable copy of a revision.
+///
+/// # Errors
+///
+/// If it was created by a newer version of muster, and this one would lose a part of it.
+pub fn open(sealed: &SealedRevision) -> Result<Revision, ApiError> {
+    sealed.open().map_err(|error| {
+        ApiError::user(format!("app `{}` cannot be changed from here: {error}", sealed.app))
+            .hint("update muster on this host, then repeat")
+    })
+}
+
+/// Records the command that changed a revision, and when.
+pub fn with_origin(revision: Revision, command: &str, at: WallSeconds) -> Revision {
+    let (host, command) = (revision.origin.host.clone(), command.to_owned());
+    Revision { origin: Origin { host, command, at, by: None, asked: None }, ..revision }
+}
 
 /// # Errors
 ///

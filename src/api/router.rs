@@ -66,25 +66,24 @@ pub fn browser_paths() -> BTreeMap<&'static str, bool> {
 
 /// All routes and the access that they require.
 pub(super) fn routes() -> Vec<Route> {
-    let route = |access, path, handler| Route { path, access, handler };
-    let look = |path, handler| route(Access::Look, path, handler);
-    let change = |path, handler| route(Access::Change, path, handler);
-    let any = |path, handler| route(Access::Any, path, handler);
-    let look_app = |path, handler| route(Access::LookApp, path, handler);
-    let change_named = |path, handler| route(Access::ChangeNamed, path, handler);
+    let look = |path, handler| Route::new(Access::Look, path, handler);
+    let change = |path, handler| Route::new(Access::Change, path, handler);
+    let any = |path, handler| Route::new(Access::Any, path, handler);
+    let look_app = |path, handler| Route::new(Access::LookApp, path, handler);
+    let change_named = |path, handler| Route::new(Access::ChangeNamed, path, handler);
     let mut routes = vec![
         any("/v1/status", get(async |State(s): Shared_| json(s.backend.status().await))),
-        route(Access::Here, "/v1/init", post(init)),
-        route(Access::Here, "/v1/join", post(join)),
-        route(Access::Here, "/v1/leave", post(leave)),
+        Route::new(Access::Here, "/v1/init", post(init)),
+        Route::new(Access::Here, "/v1/join", post(join)),
+        Route::new(Access::Here, "/v1/leave", post(leave)),
         // The authority's key can admit hosts, even after the operator with a copy of it was removed.
-        route(Access::Here, "/v1/backup", get(backups::backup)),
-        route(Access::Here, "/v1/restore", post(backups::restore)),
+        Route::new(Access::Here, "/v1/backup", get(backups::backup)),
+        Route::new(Access::Here, "/v1/restore", post(backups::restore)),
         change("/v1/tokens", post(create_token)),
         look("/v1/operators", get(operators)),
         change("/v1/operators/create", post(create_operator)),
         change("/v1/operators/remove", post(remove_operator)),
-        route(Access::Own, "/v1/operators/renew", post(renew)),
+        Route::new(Access::Own, "/v1/operators/renew", post(renew)),
         look("/v1/ca", get(async |State(s): Shared_| json(s.backend.authority().await))),
         change("/v1/ca/rotate", post(rotate_authority)),
         look("/v1/nodes", get(async |State(s): Shared_| json(s.backend.nodes().await))),
@@ -96,7 +95,7 @@ pub(super) fn routes() -> Vec<Route> {
         change("/v1/nodes/change", post(change_host)),
         look("/v1/provider", get(async |State(s): Shared_| json(s.backend.provider().await))),
         // Agents run the provider's program as root, so only local users may choose it.
-        route(Access::Here, "/v1/provider/set", post(set_provider)),
+        Route::new(Access::Here, "/v1/provider/set", post(set_provider)),
         look("/v1/stored", get(stored::all)),
         look("/v1/stored/configs/{name}", get(stored::config)),
         change("/v1/stored/store", post(stored::store)),
@@ -173,17 +172,16 @@ pub(super) fn routes() -> Vec<Route> {
         look("/v1/doctor", get(async |State(s): Shared_| json(s.backend.check_hosts().await))),
         change("/v1/doctor/fix", post(care::fix)),
         // Containers and their data belong to this host.
-        route(Access::Here, "/v1/compose", get(compose::all)),
-        route(Access::Here, "/v1/compose/adopt", post(compose::adopt)),
-        route(Access::Here, "/v1/compose/clean", post(compose::clean)),
-        route(Access::Here, "/v1/compose/{app}", get(compose::stage)),
+        Route::new(Access::Here, "/v1/compose", get(compose::all)),
+        Route::new(Access::Here, "/v1/compose/adopt", post(compose::adopt)),
+        Route::new(Access::Here, "/v1/compose/clean", post(compose::clean)),
+        Route::new(Access::Here, "/v1/compose/{app}", get(compose::stage)),
         look(METRICS, get(async |State(s): Shared_| metrics(&*s.backend).await)),
     ];
-    routes.extend(
-        [projects::routes(), git_deploys::routes(), trends::routes(), dashboard::routes()]
-            .into_iter()
-            .flatten(),
-    );
+    routes.extend(projects::routes());
+    routes.extend(git_deploys::routes());
+    routes.extend(trends::routes());
+    routes.extend(dashboard::routes());
     routes.extend(openapi::routes());
     routes
 }

@@ -4,10 +4,11 @@ use super::args::{ProjectArgs, now};
 use super::errors::{CliError, Complaint, Kind};
 use super::printer::{self, Paint, coloured, line};
 use super::{Context, one_host};
+use crate::api::edits;
 use crate::compose::{
     self, Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated,
 };
-use crate::model::{AppName, HostId, MountSource, Origin, Revision, SealedRevision, is_os_path};
+use crate::model::{AppName, HostId, MountSource, Revision, SealedRevision, is_os_path};
 use crate::translate::{self, Note, Places, Translation, Verdict};
 
 /// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
@@ -20,7 +21,7 @@ pub(super) fn app_name(args: &ProjectArgs) -> Result<AppName, CliError> {
     let given = args.rest.project_name.clone();
     let given = given.or_else(|| std::env::var("COMPOSE_PROJECT_NAME").ok());
     match given.filter(|name| !name.is_empty()) {
-        Some(name) if is_name(&name) => Ok(AppName::new(name)),
+        Some(name) if AppName::new(&name).is_valid() => Ok(AppName::new(name)),
         Some(name) => Err(CliError::user(format!("invalid project name `{name}`"))
             .hint("use lower-case letters, digits, `-` and `_`, starting with a letter or digit")),
         None => {
@@ -29,11 +30,6 @@ pub(super) fn app_name(args: &ProjectArgs) -> Result<AppName, CliError> {
             Ok(AppName::new(loaded.project.name))
         }
     }
-}
-
-fn is_name(name: &str) -> bool {
-    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    name.starts_with(plain) && name.chars().all(|c| plain(c) || c == '-' || c == '_')
 }
 
 /// Loads the Compose file. Named services are enabled regardless of their profiles. Prints warnings
@@ -295,17 +291,12 @@ fn place(places: &Places<'_>, path: &str) -> String {
 ///
 /// If it was created by a newer version of muster, and this one would lose a part of it.
 pub(super) fn opened(current: &SealedRevision) -> Result<Revision, CliError> {
-    current.open().map_err(|error| {
-        let message = format!("app `{}` cannot be changed from here: {error}", current.app);
-        CliError::user(message).hint("update muster on this host, then repeat")
-    })
+    Ok(edits::open(current)?)
 }
 
 /// Sets the origin of a changed revision.
 pub(super) fn by(revision: Revision, command: &str) -> Revision {
-    let host = revision.origin.host.clone();
-    let command = command.to_owned();
-    Revision { origin: Origin { host, command, at: now(), by: None, asked: None }, ..revision }
+    edits::with_origin(revision, command, now())
 }
 
 #[cfg(test)]
@@ -315,10 +306,10 @@ mod tests {
     #[test]
     fn names_are_as_compose_has_them() {
         for name in ["shop", "0", "a-b_c"] {
-            assert!(is_name(name), "{name}");
+            assert!(AppName::new(name).is_valid(), "{name}");
         }
         for name in ["", "-a", "_a", "Shop", "a b", "a/b", "ä"] {
-            assert!(!is_name(name), "{name}");
+            assert!(!AppName::new(name).is_valid(), "{name}");
         }
     }
 }

@@ -26,9 +26,7 @@ pub(in crate::agent) async fn ensure_authority<E: Engine>(
     agent: &Agent<E>,
     cluster: &Cluster<E>,
 ) -> Result<(), ApiError> {
-    let known = Stored::of(cluster).await?;
-    let is_arriving = known.missing.contains(&stored::authority());
-    if !is_arriving && authority::is_due(known.authority.as_ref(), cluster.core.now().wall) {
+    if Stored::of(cluster).await?.needs_authority(cluster.core.now().wall) {
         create_authority(agent, cluster).await?;
     }
     Ok(())

@@ -195,10 +195,7 @@ impl<E: Engine> Rounds<E> {
         let used = |host: &String, visibility| chosen(entries, host, visibility, now);
         let lacking = needed.iter().filter(|(host, visibility)| used(host, **visibility).is_none());
         let lacking: Vec<&String> = lacking.map(|(host, _)| host).collect();
-        let authority = self.stored.authority.as_ref();
-        let is_missing = self.stored.missing.contains(&stored::authority());
-        let is_due = !is_missing && authority::is_due(authority, now);
-        if orders && !lacking.is_empty() && is_due {
+        if orders && !lacking.is_empty() && self.stored.needs_authority(now) {
             local::create_authority(&self.agent, &self.cluster).await?;
         }
         let local = self.sign(&lacking, now);

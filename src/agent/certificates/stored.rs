@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use super::authority::is_due;
 use crate::agent::cluster::Cluster;
 use crate::agent::stored::managed::decode;
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::certificates::Entries;
 use crate::logic::state::State;
-use crate::model::{AcmeAccount, CertificateEntry, LocalAuthority, StoredKind, StoredName};
+use crate::model::{
+    AcmeAccount, CertificateEntry, LocalAuthority, StoredKind, StoredName, WallSeconds,
+};
 
 /// Name of the [`AcmeAccount`].
 const ACCOUNT: &str = "acme";
@@ -71,6 +74,11 @@ impl Stored {
             }
         }
         stored
+    }
+
+    /// Returns true if the cluster has no authority, or it expires soon. One that is still being received counts.
+    pub(super) fn needs_authority(&self, now: WallSeconds) -> bool {
+        !self.missing.contains(&authority()) && is_due(self.authority.as_ref(), now)
     }
 
     /// Reads everything that a host knows.

@@ -99,10 +99,9 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
 }
 
 fn check_app(app: &AppName) -> Result<(), ApiError> {
-    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
     let fits =
         [Part::Source, Part::Requests, Part::Status].iter().all(|one| one.of(app).is_valid());
-    if fits && app.as_str().chars().all(is_allowed) {
+    if fits && app.is_valid() {
         return Ok(());
     }
     Err(ApiError::user(format!("`{app}` is not a valid name for an app that follows a branch")).hint(

@@ -48,7 +48,8 @@ fn total(costs: &Costs) -> Cost {
     costs.values().copied().sum()
 }
 
-fn current<'s>(state: &'s State, app: &AppName) -> Option<&'s Revision> {
+/// Returns the revision of an app, unless it is being removed.
+pub(super) fn current<'s>(state: &'s State, app: &AppName) -> Option<&'s Revision> {
     state.winner(app).map(|winner| &**winner).filter(|winner| winner.intent == Intent::Run)
 }
 

@@ -1,19 +1,10 @@
 //! Roles and limits of projects.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{GrantRole, Me, Named, Node, ProjectChanged, ProjectView, SetLimits};
+use crate::api::{GrantRole, Named, Node, ProjectChanged, ProjectView, SetLimits};
 use crate::model::AppName;
 
 impl Client {
-    /// Returns the name and the roles of this client.
-    ///
-    /// # Errors
-    ///
-    /// See [`Client::status`].
-    pub async fn me(&self) -> Result<Me, ClientError> {
-        self.get("/v1/me", WORK).await
-    }
-
     /// Like [`Client::nodes`], but returns none for a member, who may not see them.
     ///
     /// # Errors

@@ -14,16 +14,15 @@ use crate::api::{
 use crate::model::{AppName, Intent};
 
 pub(super) fn routes() -> Vec<Route> {
-    let route = |access, path, handler| Route { path, access, handler };
     vec![
-        route(Access::Look, "/v1/dashboard", get(show)),
-        route(Access::Change, "/v1/dashboard/enable", post(enable)),
-        route(Access::Change, "/v1/dashboard/disable", post(disable)),
+        Route::new(Access::Look, "/v1/dashboard", get(show)),
+        Route::new(Access::Change, "/v1/dashboard/enable", post(enable)),
+        Route::new(Access::Change, "/v1/dashboard/disable", post(disable)),
         // Everybody may sign in as themselves.
-        route(Access::Any, "/v1/dashboard/link", post(link)),
-        route(Access::Change, "/v1/dashboard/revoke", post(revoke)),
-        route(Access::ChangeApp, "/v1/apps/{app}/preview", post(preview)),
-        route(Access::ChangeApp, "/v1/apps/{app}/apply", post(apply)),
+        Route::new(Access::Any, "/v1/dashboard/link", post(link)),
+        Route::new(Access::Change, "/v1/dashboard/revoke", post(revoke)),
+        Route::new(Access::ChangeApp, "/v1/apps/{app}/preview", post(preview)),
+        Route::new(Access::ChangeApp, "/v1/apps/{app}/apply", post(apply)),
     ]
 }
 

@@ -11,16 +11,15 @@ use crate::api::Named;
 use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
-    let route = |access, path, handler| Route { path, access, handler };
     vec![
-        route(Access::Any, "/v1/git", get(all)),
+        Route::new(Access::Any, "/v1/git", get(all)),
         // Agents apply the Compose file of a repository with their own rights, so only operators may choose one.
-        route(Access::Change, "/v1/git/plan", post(plan)),
-        route(Access::Change, "/v1/git/set", post(set)),
-        route(Access::Change, "/v1/git/remove", post(remove)),
-        route(Access::LookApp, "/v1/apps/{app}/git", get(one)),
-        route(Access::ChangeApp, "/v1/apps/{app}/git/approve", post(approve)),
-        route(Access::ChangeApp, "/v1/apps/{app}/git/sync", post(sync)),
+        Route::new(Access::Change, "/v1/git/plan", post(plan)),
+        Route::new(Access::Change, "/v1/git/set", post(set)),
+        Route::new(Access::Change, "/v1/git/remove", post(remove)),
+        Route::new(Access::LookApp, "/v1/apps/{app}/git", get(one)),
+        Route::new(Access::ChangeApp, "/v1/apps/{app}/git/approve", post(approve)),
+        Route::new(Access::ChangeApp, "/v1/apps/{app}/git/sync", post(sync)),
     ]
 }
 

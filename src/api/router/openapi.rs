@@ -10,7 +10,7 @@ const DESCRIPTION: &str = include_str!("../../../docs/reference/openapi.json");
 
 pub(super) fn routes() -> Vec<Route> {
     let handler = get(async || ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION));
-    vec![Route { path: "/v1/openapi.json", access: Access::Any, handler }]
+    vec![Route::new(Access::Any, "/v1/openapi.json", handler)]
 }
 
 #[cfg(test)]

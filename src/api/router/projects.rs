@@ -11,14 +11,13 @@ use crate::api::{GrantRole, Named};
 use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
-    let route = |access, path, handler| Route { path, access, handler };
     vec![
-        route(Access::Any, "/v1/me", get(async |Extension(me): Me_| json(Ok(me)))),
-        route(Access::Any, "/v1/projects", get(all)),
-        route(Access::LookApp, "/v1/projects/{app}", get(one)),
-        route(Access::ManageApp, "/v1/projects/{app}/grant", post(grant)),
-        route(Access::ManageApp, "/v1/projects/{app}/revoke", post(revoke)),
-        route(Access::Change, "/v1/projects/{app}/limits", post(limit)),
+        Route::new(Access::Any, "/v1/me", get(async |Extension(me): Me_| json(Ok(me)))),
+        Route::new(Access::Any, "/v1/projects", get(all)),
+        Route::new(Access::LookApp, "/v1/projects/{app}", get(one)),
+        Route::new(Access::ManageApp, "/v1/projects/{app}/grant", post(grant)),
+        Route::new(Access::ManageApp, "/v1/projects/{app}/revoke", post(revoke)),
+        Route::new(Access::Change, "/v1/projects/{app}/limits", post(limit)),
     ]
 }
 

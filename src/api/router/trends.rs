@@ -13,8 +13,8 @@ type Period = Result<Query<TrendsQuery>, QueryRejection>;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route { path: "/v1/trends", access: Access::Look, handler: get(of_hosts) },
-        Route { path: "/v1/apps/{app}/trends", access: Access::LookApp, handler: get(of_app) },
+        Route::new(Access::Look, "/v1/trends", get(of_hosts)),
+        Route::new(Access::LookApp, "/v1/apps/{app}/trends", get(of_app)),
     ]
 }
 

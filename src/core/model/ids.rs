@@ -125,6 +125,15 @@ string_id! {
     /// An app: the Compose project name, `[a-z0-9][a-z0-9_-]*`.
     AppName
 }
+
+impl AppName {
+    /// Returns true if Docker Compose accepts it as a project name.
+    pub fn is_valid(&self) -> bool {
+        let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+        let name = self.as_str();
+        name.starts_with(plain) && name.chars().all(|c| plain(c) || matches!(c, '-' | '_'))
+    }
+}
 string_id! {
     /// A deployment and its service: the key under `services:`.
     ServiceName
