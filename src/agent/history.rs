@@ -177,7 +177,7 @@ fn objects(revision: &Revision) -> Flat {
     flat
 }
 
-/// Returns a hash that is equal for revisions without [`differences`].
+/// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none.
 pub(super) fn fingerprint(revision: &Revision) -> String {
     let services: BTreeMap<_, _> =
         revision.all_deployments().map(|(name, one)| (name, flat(one))).collect();

@@ -60,7 +60,7 @@ pub(super) async fn invite<E: Engine>(
     Ok(OperatorToken { token, name, role, ttl_seconds })
 }
 
-/// Rejects a name that a person cannot have.
+/// Validates a person's name.
 pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(good) {
@@ -164,7 +164,7 @@ impl<E: Engine> Agent<E> {
             return Err(ApiError::user("an operator cannot remove itself")
                 .hint("ask another operator, or run this on a cluster host"));
         }
-        // First, because the command cannot be repeated once the operator is gone.
+        // Revoke roles first: the command cannot be retried once the operator is removed.
         self.revoke_roles(cluster, &name).await?;
         let (stored, alive) = self.refuse_key(cluster, id.clone()).await?;
         tracing::warn!(%id, name, "removed an operator from the cluster");

@@ -151,7 +151,7 @@ impl<E: Engine> Agent<E> {
         cluster.core.look(move |core| Some(core.state().winner(&app)?.id().clone())).await
     }
 
-    /// Returns what would let a member out of the project.
+    /// Returns a refusal for each setting that reaches outside a member's project.
     async fn outside(
         &self,
         cluster: &Cluster<E>,

@@ -46,7 +46,7 @@ impl<E: Engine> Agent<E> {
         expected: &[String],
         seconds: u32,
     ) -> Result<TrendsView, ApiError> {
-        // Hosts are asked for all they have at this resolution, so that one answer serves every period.
+        // Fetch the full window at this resolution, so that one cached answer serves every period.
         let window = Window::covering(seconds, cluster.core.now().wall);
         let ask = || async move {
             let request = Request::Trends { app: app.cloned(), window };
@@ -71,7 +71,7 @@ fn services(core: &Core, app: &AppName) -> Result<Vec<String>, ApiError> {
     Ok(revision.deployments.keys().map(ToString::to_string).collect())
 }
 
-/// Adds up the series that have the same name. A step is a gap if it is one in all of them.
+/// Adds up the series that have the same name. A step is a gap only if no series has a value for it.
 fn merge(
     window: Window,
     expected: &[String],

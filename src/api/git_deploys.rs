@@ -31,7 +31,7 @@ pub trait GitDeploys: Send + Sync + 'static {
         app: &AppName,
         request: ApproveCommit,
     ) -> Result<GitAccepted, ApiError>;
-    /// Has the branch checked now and the commit applied again, which undoes manual changes. Approves nothing.
+    /// Checks the branch now and reapplies the commit, which undoes manual changes. Does not approve a pending commit.
     async fn sync_git(&self, asker: &Asker, app: &AppName) -> Result<GitAccepted, ApiError>;
 }
 

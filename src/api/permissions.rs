@@ -79,7 +79,7 @@ impl Me {
     ///
     /// # Errors
     ///
-    /// `Forbidden` for a member who is no deployer.
+    /// `Forbidden` if a member is not a deployer of any project.
     pub fn require_deployer(&self) -> Result<(), ApiError> {
         if !self.is_member() || self.projects.values().any(|role| *role >= ProjectRole::Deployer) {
             return Ok(());

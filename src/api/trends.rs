@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::ApiError;
 use crate::model::AppName;
 
-/// Longest period that hosts keep, in seconds.
+/// Retention period of the history, in seconds.
 pub const TREND_SECONDS_MAX: u32 = 86_400;
 
 /// Resource usage over the last day. `seconds` is between 1 and [`TREND_SECONDS_MAX`].

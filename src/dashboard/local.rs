@@ -1,4 +1,4 @@
-//! The only session of `muster dashboard`. It has the permissions of the command, and ends with it at the latest.
+//! The only session of `muster dashboard`. It has the command's permissions and cannot outlive it.
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -147,8 +147,8 @@ pub fn translate(project: &Project, context: &Context) -> Translation {
     translate_from(project, context, None)
 }
 
-/// Translates a project in a temporary copy of a repository at `root`. Paths in it are treated like those of a machine
-/// outside the cluster, and all other paths belong to the hosts.
+/// Translates a project in a temporary Git checkout. Paths under `root` are handled as if they were on a remote
+/// machine; all others are host paths.
 pub fn translate_checkout(project: &Project, context: &Context, root: &Path) -> Translation {
     let context = Context { remote: true, ..context.clone() };
     translate_from(project, &context, Some(&clean_path(&root.to_string_lossy())))

@@ -8,7 +8,7 @@ use muster::model::Role;
 use crate::cluster::{Cluster, SOON};
 use crate::lab::wait_for;
 
-/// A client outside the cluster that trusts the cluster's authority.
+/// An external HTTPS client that trusts the cluster's CA.
 struct Browser<'c> {
     cluster: &'c Cluster,
     folder: PathBuf,

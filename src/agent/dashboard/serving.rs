@@ -52,7 +52,7 @@ pub(super) fn listen(port: u16) -> Result<TcpListener, ApiError> {
     })
 }
 
-/// What a certificate is made for. A change requires a new one.
+/// Inputs of the certificate. It is reissued when they change.
 #[derive(PartialEq, Eq)]
 struct Subject {
     names: Vec<String>,

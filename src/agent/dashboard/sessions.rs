@@ -40,7 +40,8 @@ impl<E: Engine> StoredSessions<E> {
         Ok(found.filter(|session| session.from.is_some() == is_token))
     }
 
-    /// Replaces what `secret` belongs to, and records that. Returns false if another request came first.
+    /// Replaces the link or session of `secret`, and writes an audit entry. Returns false if another request came
+    /// first.
     async fn replace(
         &self,
         secret: &str,

@@ -37,7 +37,7 @@ impl Local {
         self.checks.send_modify(|checks| checks.retain(|app, _| is_followed(app)));
     }
 
-    /// Lets the polling task look for requests now.
+    /// Wakes the polling task.
     pub(super) fn wake(&self) {
         self.requests.notify_one();
     }

@@ -19,9 +19,9 @@ const REASON_MAX: usize = 4000;
 pub(super) struct Round<'a, E> {
     agent: &'a Agent<E>,
     cluster: &'a Cluster<E>,
-    /// Its status is changed along the way.
+    /// Its status is updated as the check proceeds.
     followed: Followed,
-    /// The status as the cluster has it.
+    /// The last stored status.
     saved: Status,
     /// Whether a commit that has failed may be tried again.
     may_retry: bool,

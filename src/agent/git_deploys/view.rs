@@ -147,7 +147,7 @@ fn drift(state: &State, current: &SealedRevision, deployed: &Deployed) -> Vec<St
     all
 }
 
-/// Returns why a rollout needs a person.
+/// Returns why a rollout needs attention.
 fn trouble(detail: &AppDetail) -> Option<String> {
     let paused = detail.services.iter().find_map(|service| {
         let rollout = service.rollout.as_ref().filter(|one| one.stage == Stage::Paused)?;

@@ -1,4 +1,4 @@
-//! Finds what a revision uses of the things that projects share: the names of volumes, networks, containers and images,
+//! Finds the shared resources that a revision uses: the names of volumes, networks, containers and images,
 //! stored secrets, web addresses, ports and devices. Pure.
 
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ fn claim(what: String, hint: impl Into<String>) -> Claim {
 
 const ASK: &str = "remove it, or ask an operator to deploy the app with it once";
 
-/// The other projects, as seen from one.
+/// All projects other than `app`.
 pub(super) struct Neighbors<'s> {
     state: &'s State,
     app: &'s AppName,
@@ -54,8 +54,8 @@ impl<'s> Neighbors<'s> {
         self.running.iter().flat_map(|one| one.all_deployments()).map(|(_, one)| one)
     }
 
-    /// Returns true if a name starts with that of this project and `separator`, and not with that of a longer one. A
-    /// template can become any text.
+    /// Returns true if a name has this project's prefix, and no project with a longer prefix matches it. A template may
+    /// expand to anything.
     fn is_ours(&self, name: &str, separator: char) -> bool {
         let prefix = format!("{}{separator}", self.app);
         let longer = self.names.iter().map(|other| format!("{other}{separator}"));

@@ -18,7 +18,7 @@ use crate::model::{
 };
 
 impl<E> Cluster<E> {
-    /// Runs a check of this module if the client is a member, whose name it gets.
+    /// Calls `check` with the member's name. Does nothing for other clients.
     pub(in crate::agent) async fn confine(
         &self,
         asker: &Asker,

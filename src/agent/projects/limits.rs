@@ -96,11 +96,11 @@ fn refused(view: &ClusterView<'_>, asked: &Revision) -> Vec<Refusal> {
     refusals
 }
 
-/// Checks that the ports of a one-off container stay within the limit. The planner checks the rest.
+/// Checks a one-off container against the project's port limit. The planner enforces the other limits.
 ///
 /// # Errors
 ///
-/// If they do not.
+/// If it would exceed the limit.
 pub(in crate::agent) fn check_run(
     state: &State,
     revision: &Revision,
@@ -180,7 +180,7 @@ pub(super) fn usage(state: &State, app: &AppName) -> ProjectAmounts {
     }
 }
 
-/// Returns where a project is not within its limits, for the operator who has set them.
+/// Returns a note for each limit that a project already violates.
 pub(super) fn notes(core: &Core, project: &ProjectView) -> Vec<Advice> {
     let ProjectView { app, limits, usage, .. } = project;
     let above = ProjectResource::ALL.into_iter().filter_map(|resource| {

@@ -16,8 +16,8 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    /// Returns the established connections by container id. Leaves out containers in the network of the host, and those
-    /// whose processes are not in `proc`. Blocks.
+    /// Returns the number of established connections by container id. Skips containers that use the host network or
+    /// have no process in `proc`. Blocks on file I/O.
     pub(super) fn count(&mut self, proc: &Path, running: &[Started]) -> BTreeMap<String, u64> {
         // Process ids are reused.
         self.processes.retain(|container, process| {

@@ -25,7 +25,7 @@ pub(super) const SERVICES_MAX: usize = 400;
 /// CPU, memory, requests and connections in the order of [`Series::lists`]. `None` was not measured.
 pub(super) type Values = [Option<f64>; 4];
 
-/// Adds each value to its sum. A sum stays unknown until a value is known.
+/// Adds `values` to `sums` element by element. A sum is `None` only if all its inputs were.
 pub(super) fn add_up(sums: &mut [Option<f64>], values: &[Option<f64>]) {
     for (sum, value) in sums.iter_mut().zip(values) {
         *sum = value.map(|value| value + sum.unwrap_or(0.0)).or(*sum);
@@ -91,7 +91,7 @@ pub(super) struct History {
     services: BTreeMap<AppName, BTreeMap<ServiceName, Metrics>>,
 }
 
-/// A metric takes memory once it is measured. On most hosts, a service has only requests, or nothing.
+/// Metrics are allocated on first use. On most hosts, a service has only a request rate, or no data.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Metrics([Option<Box<Metric>>; 4]);
 

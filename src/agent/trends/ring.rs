@@ -1,4 +1,4 @@
-//! A ring buffer with one measurement per time slot, in two bytes each. Knows nothing of clocks.
+//! A ring buffer with one measurement per time slot, in two bytes each. Does not read the clock.
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! Takes a sample at the end of every slot. Uses the measurements that the agent takes anyway, and never asks the engine.
+//! Samples resource usage at the end of every slot. Reuses the agent's existing measurements, so it makes no Docker
+//! calls.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -100,7 +101,7 @@ pub(super) fn sample(
 ) -> Sample {
     let mut sample = Sample::default();
     if replicas.is_empty() {
-        // This is no gap: the host is known to run nothing.
+        // Zero rather than a gap: the host is known to be idle.
         sample.host = [Some(0.0), Some(0.0), None, Some(0.0)];
     }
     let replicas = replicas.into_iter().map(|(place, Taken { cpus, memory }, open)| {
@@ -122,7 +123,7 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// Returns the requests per second since the last call. Leaves out services whose counter is new or was reset.
+    /// Returns the requests per second since the last call. Skips services whose counter is new or was reset.
     pub(super) fn rates(&mut self, now: Moment, report: Option<Report>) -> BTreeMap<Place, f64> {
         let sites = report.iter().flat_map(|report| &report.sites);
         let totals: BTreeMap<Place, u64> =

@@ -28,8 +28,8 @@ pub(in crate::agent) struct SharedTrends {
 }
 
 impl SharedTrends {
-    /// Reads the history from the agent's folder. It starts empty if the file is damaged, or from the time when this
-    /// machine was another host.
+    /// Reads the history from the agent's folder. It starts empty if the file is damaged, or was written under a
+    /// previous host id.
     pub(in crate::agent) fn load(folder: &Path, host: &HostId) -> Self {
         let Ok(text) = std::fs::read(folder.join(FILE)) else { return Self::default() };
         match serde_json::from_slice::<(HostId, History)>(&text) {
@@ -68,7 +68,7 @@ impl SharedTrends {
         app.map_or_else(|| vec![history.of_host(host, window)], |app| history.of_app(app, window))
     }
 
-    /// Returns the place for the merged answer. It is valid until the window moves on.
+    /// Returns the cache entry for the merged answer. It expires when the window advances.
     pub(super) fn cached(&self, app: Option<&AppName>, window: Window) -> Cached {
         let (mut cache, key) = (locked(&self.cache), (app.cloned(), window));
         cache.retain(|(_, other), _| other.slot == window.slot);

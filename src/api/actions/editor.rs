@@ -67,7 +67,7 @@ fn check(app: &AppName, text: String, env: &str) -> Checked {
 }
 
 fn translated(loaded: &Loaded) -> Checked {
-    // The agent sets the host when the revision is submitted.
+    // The origin is filled in on submit.
     let context = translate::Context {
         host: HostId::new(""),
         remote: false,

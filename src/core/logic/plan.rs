@@ -9,7 +9,7 @@
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`depends`]) and one-time init
 //!   containers ([`first`]). [`brake`] slows this down after a mass failure. [`volume_affinity`] keeps replicas
 //!   with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose network they share.
-//! - Projects: [`limits`] lets replicas wait that would exceed them.
+//! - Projects: [`limits`] holds back replicas that would exceed a project's limits.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
 //! - Failed hosts with data: [`takeover`] continues with standby copies.
 //! - Others: [`gang`] scheduling, [`runs`] of jobs, service [`addresses`], and [`rebalance`], which moves running

@@ -1,4 +1,4 @@
-//! Limits of a project: what replicas count, and which changes would exceed a limit. The planner and the agent apply
+//! Project limits: what replicas cost, and which changes would exceed a limit. The planner and the agent apply
 //! these rules.
 //!
 //! As with quotas in Kubernetes, a container counts with its CPU and memory limits, not with its usage. Only growth is
@@ -19,7 +19,7 @@ use crate::model::{
     ProjectResource, Replicas, Resources, Revision, ServiceName, Size, StoredName, Vertical,
 };
 
-/// What containers count against the limits of their project.
+/// Resources that count toward a project's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Cost {
     /// Sum of the CPU limits in thousandths of a CPU.

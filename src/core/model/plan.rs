@@ -241,7 +241,7 @@ pub enum Waiting {
         service: ServiceName,
         /// Describes the condition.
         until: String,
-        /// Whether `service` is its own, and would exceed a limit of the project.
+        /// True if the replica would exceed a project limit. `service` is then the replica's own service.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         over_limit: bool,
     },

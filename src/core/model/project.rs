@@ -14,7 +14,7 @@ pub enum ProjectRole {
     Viewer,
     /// May change the app and run commands in its containers.
     Deployer,
-    /// May also remove the app and its volumes, and grant roles.
+    /// May also delete the app's volumes and grant roles.
     Admin,
 }
 
@@ -103,7 +103,7 @@ impl ProjectAmounts {
         *self.get_mut(resource)
     }
 
-    /// Returns the amount of a resource for changing it.
+    /// Returns a mutable reference to the amount of a resource.
     pub fn get_mut(&mut self, resource: ProjectResource) -> &mut Option<u64> {
         match resource {
             ProjectResource::Cpu => &mut self.cpu_millis,

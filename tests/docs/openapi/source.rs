@@ -78,8 +78,8 @@ impl Source {
         self.imports.insert((file.to_owned(), alias.to_string()), path);
     }
 
-    /// Returns the name and definition that `path` means in `file`. Among several with this name, it takes the one
-    /// whose file has the most modules of the import, and then the nearest.
+    /// Resolves `path` as used in `file`. If several types have that name, prefers the one whose location best matches
+    /// the import path, then the one closest to `file`.
     pub(super) fn find(&self, file: &str, path: &[String]) -> Option<(&str, &Definition)> {
         let imported = self.imports.get(&(file.to_owned(), path[0].clone()));
         let path = [imported.map_or(&path[..1], Vec::as_slice), &path[1..]].concat();

@@ -8,12 +8,12 @@ use crate::logic::quota::{Cost, Excess, Quota};
 use crate::logic::targets::{Target, spec_of};
 use crate::model::{ReplicaId, SealedRevision, ServiceName, Size, Sizing, Waiting};
 
-/// What each replica counts against the limits of the project.
+/// Tracks each replica's usage of the project's limits.
 #[derive(Debug, Clone)]
 pub(super) struct Ledger {
     quota: Quota,
     sizes: BTreeMap<ServiceName, Size>,
-    /// The largest copy of each replica, including its companions.
+    /// Cost of each replica with its companions. During an update, the higher of the old and new cost.
     costs: BTreeMap<ReplicaId, Cost>,
     total: Cost,
 }
@@ -34,7 +34,7 @@ impl Ledger {
         self.pod(target.revision, &replica.service).unwrap_or_else(run)
     }
 
-    /// Returns by how much the total grows with a copy of a replica.
+    /// Returns how much a new copy of a replica adds to the total.
     fn growth(&self, replica: &ReplicaId, cost: Cost) -> Cost {
         cost.with(self.costs.get(replica).copied().unwrap_or_default(), u64::saturating_sub)
     }

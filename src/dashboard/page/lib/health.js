@@ -7,7 +7,7 @@ import { count, relative, replicaName, shortCommit } from "./format.js";
 import { href } from "./route.js";
 
 const TONES = ["bad", "warn", "busy", "good", "idle"];
-/** Certificates are renewed long before this, so one that expires sooner needs a person. */
+/** Certificates are renewed long before this, so one that expires sooner needs attention. */
 const EXPIRY_SECONDS = 7 * 86400;
 
 const state = (tone, label) => ({ tone, label });
