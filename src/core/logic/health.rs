@@ -16,6 +16,10 @@ const FIRST_PORT_MAX: Duration = Duration::from_secs(60);
 /// Maximum wait for the other ports once one is open. Compose files often list ports that a program does not use.
 const OTHER_PORTS_MAX: Duration = Duration::from_secs(5);
 
+/// Shortest interval between probes of a closed port. Most programs listen within a second, so the interval starts here
+/// and grows with the time that has passed.
+const PORT_INTERVAL_MIN_MS: u64 = 20;
+
 /// Identifies a probe in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProbeId(pub u64);
@@ -221,6 +225,10 @@ impl HealthMachine {
             watch.passing_since = None;
         }
         let pause = match watch.verdict {
+            Verdict::Open if matches!(key.1, Kind::Port(_)) => {
+                let waited = now.since(watch.since).as_millis() as u64;
+                (waited / 10).max(PORT_INTERVAL_MIN_MS).min(watch.check.start_interval_ms)
+            }
             Verdict::Open => watch.check.start_interval_ms,
             Verdict::Passing | Verdict::Failing => watch.check.interval_ms,
         };

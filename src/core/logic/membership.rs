@@ -53,7 +53,7 @@ impl Default for Timing {
             retry: Duration::from_millis(250),
             revisit: Duration::from_millis(1_500),
             eviction: Duration::from_millis(7_600),
-            silence: Duration::from_millis(4_500),
+            silence: Duration::from_secs(3),
             first_eviction: Duration::from_secs(15),
         }
     }
@@ -329,7 +329,8 @@ impl Membership {
         let deadline = |member: &Member| match member.liveness {
             Liveness::Suspect => member.next_try.min(member.since + suspicion),
             Liveness::Dead if !member.gone => {
-                member.next_try.min(member.silence.gone_at(&self.timing))
+                let due = member.next_try.min(member.silence.gone_at(&self.timing));
+                member.silence.next_knock().map_or(due, |knock| knock.min(due))
             }
             Liveness::Dead | Liveness::Alive => member.next_try,
         };
@@ -712,7 +713,7 @@ impl Membership {
         None
     }
 
-    /// Probes suspected members often, and dead ones occasionally.
+    /// Probes suspected members often, and dead ones occasionally. Tests their kernels often until they are gone.
     fn ask_the_silent(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
         let (retry, revisit) = (self.timing.retry, self.timing.revisit);
         let mut due = Vec::new();
@@ -726,6 +727,8 @@ impl Membership {
             if member.next_try <= now {
                 member.next_try = now + pause;
                 due.push((host.clone(), member.address));
+            } else if !member.gone && member.silence.knocks(now, false) {
+                out.push(Outgoing::Knock { to: host.clone(), address: member.address });
             }
         }
         for (host, address) in due {

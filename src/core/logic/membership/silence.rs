@@ -10,8 +10,9 @@ use std::time::Duration;
 use super::Timing;
 use crate::model::Moment;
 
-/// Interval between tests of a silent member's kernel.
-const KNOCK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between tests of a silent member's kernel. A host that is back shortly before the timeout is noticed in
+/// time, and packet loss would have to swallow a dozen tests in a row.
+const KNOCK_EVERY: Duration = Duration::from_millis(250);
 /// Interval between tests of a live member: if it responds, and if it is not known to.
 const KNOCK_AGAIN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10));
 
@@ -66,6 +67,11 @@ impl Silence {
             Some(answered) => patient.min(answered.max(self.since) + timing.silence),
             None => patient,
         }
+    }
+
+    /// Returns the time of the next test of a silent member, or `None` if its kernel is not known to respond.
+    pub(super) fn next_knock(&self) -> Option<Moment> {
+        self.answered.map(|_| self.next_knock)
     }
 
     /// Returns true if a test is due now, and schedules the next one.

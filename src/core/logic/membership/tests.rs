@@ -164,11 +164,12 @@ fn members_find_each_other() {
 fn a_host_without_power_is_dead_for_all_in_four_seconds_and_soon_given_up() {
     let mut net = Net::new(5);
     net.members.remove(&3);
-    net.run(4_000);
+    net.run(3_250);
+    assert!(net.nobody_gave_up(3), "after 3.25 s");
+    net.run(750);
     net.all_see(3, Liveness::Dead);
-    assert!(net.nobody_gave_up(3), "after 4 s");
-    net.run(2_000);
-    assert!(net.all_gave_up(3), "after 6 s");
+    net.run(500);
+    assert!(net.all_gave_up(3), "after 4.5 s");
 }
 
 #[test]
@@ -189,25 +190,30 @@ fn a_host_that_loses_power_while_its_agent_is_stopped_is_given_up_soon() {
     net.stop(3);
     net.run(2_000);
     net.stopped.clear();
-    net.run(3_000);
-    assert!(net.nobody_gave_up(3), "it answered 3 s ago");
-    net.run(2_000);
-    assert!(net.all_gave_up(3), "it answered 5 s ago");
+    net.run(2_500);
+    assert!(net.nobody_gave_up(3), "it answered 2.5 s ago");
+    net.run(1_000);
+    assert!(net.all_gave_up(3), "it answered 3.5 s ago");
 }
 
 #[test]
 fn a_cable_out_for_three_seconds_moves_nothing() {
-    let mut net = Net::new(3);
-    for other in [1, 2] {
-        net.cut.extend([(3, other), (other, 3)]);
+    // At any moment of a round.
+    for offset in (0..500).step_by(50) {
+        let mut net = Net::new(3);
+        net.run(offset);
+        for other in [1, 2] {
+            net.cut.extend([(3, other), (other, 3)]);
+        }
+        for elapsed in (0..7_000).step_by(50) {
+            if elapsed == 3_000 {
+                net.cut.clear();
+            }
+            net.run(50);
+            assert!((1..=3).all(|of| net.nobody_gave_up(of)), "{elapsed} ms after {offset} ms");
+        }
+        net.all_see(3, Liveness::Alive);
     }
-    for _ in 0..60 {
-        net.run(50);
-        assert!(net.nobody_gave_up(3));
-    }
-    net.cut.clear();
-    net.run(4_000);
-    net.all_see(3, Liveness::Alive);
 }
 
 #[test]
