@@ -191,7 +191,7 @@ pub(super) fn common_networks<'v>(
     common
 }
 
-/// Returns the ready replicas of a service on a network, by their number.
+/// Returns the ready replicas of a service on a network, by their number. Omits old ones whose successor serves.
 pub fn ready<'v>(
     view: &'v ClusterView<'_>,
     app: &'v AppName,
@@ -199,7 +199,7 @@ pub fn ready<'v>(
     network: &'v NetworkName,
 ) -> impl Iterator<Item = (&'v Assignment, Ipv4Addr)> {
     let mine = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
-    let mine = mine.filter(move |a| view.serves(a));
+    let mine = mine.filter(move |a| view.serves(a) && !view.is_superseded(a));
     mine.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
 }
 

@@ -9,8 +9,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::Rng;
-use crate::model::{Ask, Check, Checks, Moment};
+use crate::model::{Ask, Check, Checks, Deployment, Moment, Protocol, SealedRevision, ServiceName};
 
+/// Maximum number of ports of a replica to wait for. Most ports of a range are only opened on demand.
+const AWAITED_MAX: usize = 8;
 /// Maximum wait for a program that has not opened any of its ports, as it may never open one.
 const FIRST_PORT_MAX: Duration = Duration::from_secs(60);
 /// Maximum wait for the other ports once one is open. Compose files often list ports that a program does not use.
@@ -291,6 +293,25 @@ impl HealthMachine {
         };
         words(Kind::Live, "not alive").or_else(|| words(Kind::Ready, "not ready")).or_else(closed)
     }
+}
+
+/// Returns the TCP ports on which a replica has to listen before it receives traffic: published and exposed ones.
+/// Returns none if `x-health` determines readiness, if the replica runs to completion, or if several containers of its
+/// pod could be the one that listens.
+pub(super) fn awaited_ports(
+    revision: &SealedRevision,
+    service: &ServiceName,
+    deployment: &Deployment,
+) -> BTreeSet<u16> {
+    let is_pod = !revision.companions(revision.leader(service)).is_empty();
+    let has_address = !deployment.networks.is_empty();
+    if deployment.checks.ready.is_some() || deployment.is_one_shot() || is_pod || !has_address {
+        return BTreeSet::new();
+    }
+    let published = deployment.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+    let exposed = deployment.container.expose.iter().filter_map(|port| port.strip_suffix("/tcp"));
+    let exposed = exposed.filter_map(|port| port.parse::<u16>().ok());
+    published.map(|port| port.target).chain(exposed).take(AWAITED_MAX).collect()
 }
 
 /// Returns a check that a port is open.

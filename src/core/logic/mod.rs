@@ -29,6 +29,7 @@ pub mod location;
 pub mod membership;
 pub mod quarantine;
 pub mod state;
+mod successors;
 mod suspect;
 pub mod unwritten;
 pub mod view;

@@ -328,7 +328,8 @@ fn running<'v>(
         let status = view.status(assignment).filter(|status| status.phase == Phase::Running);
         let address = status.and_then(|status| status.addresses.get(network));
         let Some(address) = address else { continue };
-        let copy = (view.serves(assignment), *address, &assignment.host);
+        let serves = view.serves(assignment) && !view.is_superseded(assignment);
+        let copy = (serves, *address, &assignment.host);
         let known = found.entry(&assignment.replica).or_insert(copy);
         *known = (*known).max(copy);
     }

@@ -8,6 +8,7 @@ use ipnet::Ipv4Net;
 
 use super::{Core, Effect};
 use crate::logic::addresses::{free_block, resolver_address};
+use crate::logic::health::awaited_ports;
 use crate::logic::host::{Desired, Due, Known, usual_name};
 use crate::logic::names::replica_name;
 use crate::logic::operation::{Continue, Failure, Observation, RunReplica};
@@ -17,12 +18,9 @@ use crate::logic::vertical::size_spec;
 use crate::logic::view::ClusterView;
 use crate::model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
-    NetworkBlock, NetworkName, Plan, Protocol, ReplicaId, SealedRevision, ServiceName, Step,
-    StoreWrite, Takeover, VolumeSpec,
+    NetworkBlock, NetworkName, Plan, ReplicaId, SealedRevision, ServiceName, Step, StoreWrite,
+    Takeover, VolumeSpec,
 };
-
-/// Maximum number of ports of a replica to wait for. Most ports of a range are only opened on demand.
-const AWAITED_MAX: usize = 8;
 
 /// Returns the replicas assigned to this host in all plans, with their deployments.
 pub(super) fn desired<'a>(view: &ClusterView<'a>) -> Vec<Desired<'a>> {
@@ -73,25 +71,6 @@ fn request<'p>(plan: &'p Plan, replica: &ReplicaId) -> Option<Due<'p>> {
     let progress = plan.requests.get(&replica.service).filter(|progress| !progress.done)?;
     let is_due = progress.due.contains(&replica.index);
     Some(Due { request: &progress.request, is_due })
-}
-
-/// Returns the TCP ports on which a replica has to listen before it receives traffic: published and exposed ones.
-/// Returns none if `x-health` determines readiness, if the replica runs to completion, or if several containers of its
-/// pod could be the one that listens.
-fn awaited_ports(
-    revision: &SealedRevision,
-    service: &ServiceName,
-    deployment: &Deployment,
-) -> BTreeSet<u16> {
-    let is_pod = !revision.companions(revision.leader(service)).is_empty();
-    let has_address = !deployment.networks.is_empty();
-    if deployment.checks.ready.is_some() || deployment.is_one_shot() || is_pod || !has_address {
-        return BTreeSet::new();
-    }
-    let published = deployment.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
-    let exposed = deployment.container.expose.iter().filter_map(|port| port.strip_suffix("/tcp"));
-    let exposed = exposed.filter_map(|port| port.parse::<u16>().ok());
-    published.map(|port| port.target).chain(exposed).take(AWAITED_MAX).collect()
 }
 
 /// Returns replicas on this host that the current plan omits but the next one may include: this host was partitioned,

@@ -6,7 +6,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use super::Core;
 use crate::logic::busy::is_strained;
 use crate::logic::view::came_up;
-use crate::model::{Fact, HostFacts, HostId, Liveness, Location, Phase, ReplicaStatus, ZONE_LABEL};
+use crate::model::{
+    Fact, Health, HostFacts, HostId, Liveness, Location, Phase, ReplicaStatus, ZONE_LABEL,
+};
 
 impl Core {
     /// Returns a hash of the data that [`network_intent`](crate::logic::endpoints::network_intent) and
@@ -82,11 +84,11 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
         generation,
         spec_hash: _,
         phase,
-        health: _,
+        health,
         ready,
         addresses,
         ipv6,
-        restarts: _,
+        restarts,
         failures: _,
         reason: _,
         container: _,
@@ -101,7 +103,8 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
         past,
     } = status;
     let state = (*phase == Phase::Running, *ready, came_up(status));
-    (replica, generation, state, addresses, ipv6, past.exposes).hash(all);
+    let answers = (*health == Health::Healthy, *restarts == 0);
+    (replica, generation, state, answers, addresses, ipv6, past.exposes).hash(all);
 }
 
 #[cfg(test)]
@@ -109,7 +112,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::model::{Generation, Health, Past, ReplicaId, WallSeconds};
+    use crate::model::{Generation, Past, ReplicaId, WallSeconds};
 
     fn hash_after(change: impl FnOnce(&mut ReplicaStatus)) -> u64 {
         let mut status = ReplicaStatus {
@@ -153,6 +156,8 @@ mod tests {
             (|status| status.phase = Phase::Running) as fn(&mut ReplicaStatus),
             |status| status.ready = true,
             |status| status.failures = 1,
+            |status| status.restarts = 1,
+            |status| status.health = Health::Healthy,
             |status| status.generation = Generation(2),
             |status| _ = status.addresses.insert("default".into(), [10, 208, 0, 70].into()),
         ] {

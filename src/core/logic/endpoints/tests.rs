@@ -5,9 +5,11 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::network_intent;
+use super::{network_intent, ready};
 use crate::logic::testing::{Cluster, deployment, host, revision};
-use crate::model::{AppName, Attachment, NetworkBlock, NetworkIntent, NetworkName};
+use crate::model::{
+    AppName, Attachment, Health, NetworkBlock, NetworkIntent, NetworkName, ReplicaStatus,
+};
 
 /// A service on two networks, with a replica on each of two hosts. The second network is internal, and the service has
 /// a static address on it.
@@ -70,4 +72,36 @@ fn a_container_on_two_networks_knows_fixed_addresses_of_both_from_either() {
     let expected = BTreeSet::from([block, Ipv4Net::from(*first)]);
     assert_eq!(known.keys().copied().collect::<BTreeSet<_>>(), expected);
     assert_eq!(known[&block], known[&Ipv4Net::from(*first)], "it is the same service");
+}
+
+/// Returns the generations that get connections while an update replaces the only replica of a service with these
+/// exposed ports. `say` changes the status of the new replica.
+fn serving(expose: &[&str], say: fn(&mut ReplicaStatus)) -> Vec<u64> {
+    let web = |image| {
+        let mut web = deployment(image, 1);
+        web.container.expose = expose.iter().map(ToString::to_string).collect();
+        web
+    };
+    let mut cluster = Cluster::new(2);
+    cluster.submit(revision(1, &[("web", web("a"))]));
+    cluster.settle();
+    cluster.submit(revision(2, &[("web", web("b"))]));
+    cluster.plan();
+    cluster.report(|status| {
+        if status.generation.0 == 2 {
+            say(status);
+        }
+    });
+    let (app, service, network) = ("shop".into(), "web".into(), "default".into());
+    cluster
+        .look(|view| ready(view, &app, &service, &network).map(|(a, _)| a.generation.0).collect())
+}
+
+#[test]
+fn an_old_replica_gets_no_connections_while_its_successor_is_known_to_serve() {
+    assert_eq!(serving(&["80/tcp"], |_| {}), [2]);
+    assert_eq!(serving(&[], |new| new.health = Health::Healthy), [2]);
+    assert_eq!(serving(&["80/tcp"], |new| new.ready = false), [1]);
+    assert_eq!(serving(&["80/tcp"], |new| new.restarts = 1), [1, 2], "it may crash again");
+    assert_eq!(serving(&[], |_| {}), [1, 2], "it may not listen yet");
 }

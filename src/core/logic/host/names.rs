@@ -1,10 +1,13 @@
 //! Names of containers in Docker. The current container of a replica has the name that Docker Compose would give it, so
-//! that scripts find it. Other generations have unique names: the successor during an update, and the predecessor while
-//! it stops.
+//! that scripts find it. Other generations have unique names: the successor until it is ready, and the predecessor from
+//! then on.
 
-use super::{Desired, HostMachine, OTHERS_MAX, Target, Wanted, is_wanted};
+use std::cmp::Ordering;
+
+use super::hooks::owes_greeting;
+use super::{Desired, HostMachine, OTHERS_MAX, Target, Wanted, is_wanted, key};
 use crate::logic::operation::{Operation, OperationId};
-use crate::model::{Container, ContainerState, Deployment, Moment, ReplicaId, Replicas};
+use crate::model::{Container, ContainerState, Deployment, Health, Moment, ReplicaId, Replicas};
 
 /// Returns the usual name of a replica's container: that in the Compose file, or else that of Docker Compose.
 pub fn usual_name(deployment: &Deployment, replica: &ReplicaId, is_one_off: bool) -> String {
@@ -46,9 +49,13 @@ impl HostMachine {
         wanted: &Wanted<'_>,
     ) -> Option<(String, String)> {
         let siblings = self.seen.containers.iter().filter(|one| one.replica == own.replica);
-        // Until its predecessor is no longer wanted, that one is the current container.
-        let mut older = siblings.filter(|one| one.generation < own.generation);
-        if older.any(|one| is_wanted(wanted, one)) {
+        let mut siblings = siblings.filter(|one| is_wanted(wanted, one));
+        let has_precedence = |other: &Container| match other.generation.cmp(&own.generation) {
+            Ordering::Less => !(self.is_on_first_run(own) && self.is_healthy(desired, own)),
+            Ordering::Equal => false,
+            Ordering::Greater => self.is_on_first_run(other),
+        };
+        if siblings.any(has_precedence) {
             return None;
         }
         let unique = |one: &Container| one.replica.unique_name(one.generation);
@@ -62,6 +69,20 @@ impl HostMachine {
         };
         (can_be_renamed(container) && !self.is_joined_by_name(container))
             .then(|| (container.id.clone(), name))
+    }
+
+    /// Returns true if a container runs and has never been restarted. One in a crash loop would take the name and lose
+    /// it again on every attempt.
+    fn is_on_first_run(&self, container: &Container) -> bool {
+        let instance = self.instances.get(&(container.replica.clone(), container.generation));
+        container.state == ContainerState::Running && instance.is_none_or(|one| one.restarts == 0)
+    }
+
+    fn is_healthy(&self, desired: &Desired<'_>, own: &Container) -> bool {
+        self.instances.get(&key(desired.assignment)).is_some_and(|instance| {
+            !owes_greeting(desired, instance)
+                && matches!(self.health_of(desired, own, instance), Health::None | Health::Healthy)
+        })
     }
 
     /// Returns the name for a new container, unless another one has it or is the current one.

@@ -189,7 +189,7 @@ impl HostMachine {
 impl HostMachine {
     /// Combines the container's own health check with those of the agent; the worse result counts. Without a readiness
     /// check, a replica is ready once it listens.
-    fn health_of(
+    pub(super) fn health_of(
         &self,
         desired: &Desired<'_>,
         container: &Container,

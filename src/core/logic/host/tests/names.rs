@@ -39,12 +39,36 @@ fn a_name_that_others_have_is_tried_again_later() {
 fn the_successor_takes_over_the_name_from_a_container_that_stops() {
     let old = Assignment { outgoing: true, ..assignment(1, 1) };
     let mut bench = Bench::new(&[old, assignment(1, 2)]);
-    let there = [named(1, "shop-web-1"), named(2, "shop-web-1.2")];
+    let starting = Container { health: Health::Starting, ..named(2, "shop-web-1.2") };
+    let there = [named(1, "shop-web-1"), starting];
     assert_eq!(words(&bench.seen(&there)), NOTHING, "the old one still serves");
     bench.want(&[assignment(1, 2)]);
     assert_eq!(words(&bench.step()), ["rename c1.1 to shop-web-1.1"]);
     let there = [named(1, "shop-web-1.1"), named(2, "shop-web-1.2")];
     assert_eq!(words(&bench.seen(&there)), ["rename c1.2 to shop-web-1"]);
+}
+
+#[test]
+fn a_ready_successor_has_the_name_until_it_exits() {
+    let old = Assignment { outgoing: true, ..assignment(1, 1) };
+    let mut bench = Bench::new(&[old, assignment(1, 2)]);
+    bench.deployment.restart = RestartPolicy::Never;
+    let mut check = |names: [&str; 2], state: ContainerState, expected: &[&str]| {
+        let begun = bench.seen(&[named(1, names[0]), Container { state, ..named(2, names[1]) }]);
+        assert_eq!(words(&begun), expected, "{names:?}");
+        for (operation, _) in begun {
+            bench.finish(operation, Ok(()));
+        }
+    };
+    let (usual, first, second) = ("shop-web-1", "shop-web-1.1", "shop-web-1.2");
+    // The first look only notes the new container.
+    check([usual, second], ContainerState::Changing, &[]);
+    check([usual, second], RUNNING, &["rename c1.1 to shop-web-1.1"]);
+    check([first, second], RUNNING, &["rename c1.2 to shop-web-1"]);
+    check([first, usual], RUNNING, &[]);
+    let exited = || ContainerState::Exited { code: 1, oom_killed: false };
+    check([first, usual], exited(), &["rename c1.2 to shop-web-1.2"]);
+    check([first, second], exited(), &["rename c1.1 to shop-web-1"]);
 }
 
 #[test]
