@@ -15,7 +15,7 @@ case $verdict in
 esac
 
 # One replica gets the new model. If it does not stay up, muster rolls it back and the script ends here.
-MODEL=$RUN muster up model
+MODEL=$RUN muster up --wait model
 muster rollout promote model
 muster exec -T store ln -sfn "$RUN" /runs/live
 echo "deployed $RUN"

@@ -11,7 +11,7 @@ mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::end::{Course, course, failed, left_over, started};
+use self::end::{Course, course, failed, left_over, started, watched};
 pub use self::nodes::nodes;
 use self::replicas::{image, parse_replica};
 use self::rollouts::{rollout, targets_now};
@@ -76,9 +76,20 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     };
     let settled = course == Course::Settled;
     let started = started(&view, revision, plan);
+    let watched = watched(&view, revision, plan).into_iter().flatten().collect();
     let failed = failed(&view, revision, plan);
     let warnings = plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default();
-    Ok(AppDetail { summary, replicas, services, settled, started, watched_ms, failed, warnings })
+    Ok(AppDetail {
+        summary,
+        replicas,
+        services,
+        settled,
+        started,
+        watched_ms,
+        watched,
+        failed,
+        warnings,
+    })
 }
 
 /// Returns every replica on a host, by host name.

@@ -331,6 +331,10 @@ impl Backend for FakeBackend {
         if shown.settled && revision.intent != Intent::Run {
             state.apps.remove(app);
         }
+        if shown.settled && !state.watched.is_empty() {
+            shown.settled = false;
+            shown.watched.clone_from(&state.watched);
+        }
         for service in &mut shown.services {
             service.rollout = state.rollouts.get(&service.service).cloned();
         }

@@ -229,6 +229,10 @@ pub struct AppDetail {
     /// thing that is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watched_ms: Option<u64>,
+    /// Services whose new replicas serve, while the cluster still watches them for crashes or removes their
+    /// predecessors. Empty if anything else is pending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub watched: Vec<ServiceName>,
     /// True if something failed that requires action by a user.
     pub failed: bool,
     /// Why services that share a network cannot reach each other as the Compose file says.

@@ -126,7 +126,7 @@ impl Takeover<'_> {
         let running = containers.iter().filter(|one| one.running);
         let services: Vec<String> = running.map(|one| one.service.clone()).collect();
         // The project stays on the host where it runs.
-        let Translated { mut translation, folder, host: _ } =
+        let Translated { mut translation, folder, host: _, monitored } =
             project::translated(&files, &services, "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, name them with `-f`"))?;
         let loaded = project::load(&files, &services, None)?;
@@ -141,7 +141,7 @@ impl Takeover<'_> {
         let host = client.status().await?.host.unwrap_or_else(|| HostId::new(""));
         stay_on(&host, &mut translation);
         let manner = Manner { scale: survey.scale, ..Manner::default() };
-        let wanted = Wanted { translation, folder, selected: Vec::new(), host: None };
+        let wanted = Wanted { translation, folder, selected: Vec::new(), host: None, monitored };
         let submit = up::planned(wanted, (&manner, false), "adopt", client, context).await?;
         terminal::confirm(yes, &context.printer).await?;
         // The time starts now.

@@ -133,6 +133,25 @@ pub(super) async fn apply(
     request: SubmitRequest,
     wait: Wait,
 ) -> Result<Applied, CliError> {
+    let until = match wait {
+        Wait::No => None,
+        Wait::UpTo(limit) => Some((Until::Ready, limit)),
+        Wait::Started(limit) => Some((Until::Started, limit)),
+    };
+    apply_until(context, client, request, until).await
+}
+
+/// Like [`apply`], with the goal and the maximum time to wait for it.
+///
+/// # Errors
+///
+/// See [`apply`].
+pub(super) async fn apply_until(
+    context: &Context,
+    client: &Client,
+    request: SubmitRequest,
+    until: Option<(Until<'_>, Duration)>,
+) -> Result<Applied, CliError> {
     let begun = Instant::now();
     let app = request.revision.app.clone();
     context.if_interrupted(format!("it may have been submitted; {}", how_to_look(&app)));
@@ -141,11 +160,6 @@ pub(super) async fn apply(
     if submitted.changed {
         say_stored(&submitted, context);
     }
-    let until = match wait {
-        Wait::No => None,
-        Wait::UpTo(limit) => Some((Until::Ready, limit)),
-        Wait::Started(limit) => Some((Until::Started, limit)),
-    };
     let detail = match until {
         None => None,
         Some((until, limit)) => {
@@ -183,7 +197,7 @@ pub(super) fn finish(applied: &Applied, app: &str, context: &Context) -> Result<
 /// Reports the result of an update to the user.
 pub(super) fn report(applied: &Applied, app: &str, context: &Context) {
     let Some(detail) = &applied.app else { return };
-    for service in &detail.services {
+    for service in detail.services.iter().filter(|one| !detail.watched.contains(&one.service)) {
         if let Some(words) = show::rollout(service) {
             context.printer.say(&words);
         }
@@ -196,5 +210,12 @@ pub(super) fn report(applied: &Applied, app: &str, context: &Context) {
         context.printer.say(&format!("app `{app}` is up after {time}"));
     } else {
         context.printer.say(&format!("app `{app}` is up; nothing changed"));
+    }
+    if !detail.watched.is_empty() {
+        let names: Vec<String> = detail.watched.iter().map(|name| format!("`{name}`")).collect();
+        context.printer.say(&format!(
+            "the cluster is still watching {} for crashes; check with `muster ps -p {app}`",
+            names.join(", ")
+        ));
     }
 }

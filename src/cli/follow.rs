@@ -1,5 +1,6 @@
 //! Waits until an app is in its desired state.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::Context;
@@ -11,10 +12,14 @@ use super::show;
 use super::started::Start;
 use crate::api::client::{Client, ClientError};
 use crate::api::{AppDetail, ReplicaView, ServiceView, Submitted};
-use crate::model::{AppName, Stage};
+use crate::model::{AppName, ServiceName, Stage};
 
 /// Polling interval.
 pub(super) const LOOK: Duration = Duration::from_millis(200);
+/// Polling interval at first. It grows with the time that a command has waited, up to [`LOOK`].
+const LOOK_MIN: Duration = Duration::from_millis(20);
+/// Time after which a command that could end at any moment explains why it still waits.
+const EXPLAIN: Duration = Duration::from_secs(1);
 /// Maximum time without a response, as an agent may be restarting or its host may be busy.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -24,7 +29,9 @@ pub(super) const STUCK: Duration = Duration::from_secs(10);
 
 /// When an app has reached its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Until {
+pub(super) enum Until<'a> {
+    /// All replicas serve, and those of these services have also proven stable.
+    Serving(&'a BTreeSet<ServiceName>),
     /// All replicas are ready, and have proven stable.
     Ready,
     /// All containers have been started.
@@ -39,7 +46,7 @@ pub(super) struct Goal<'a> {
     /// The submitted revision.
     pub(super) submitted: &'a Submitted,
     /// When to stop waiting.
-    pub(super) until: Until,
+    pub(super) until: Until<'a>,
     /// Maximum time to wait; `None` means no limit.
     pub(super) limit: Option<Duration>,
 }
@@ -76,6 +83,7 @@ pub(super) async fn follow(
                 let mut end = judge(&detail, goal, start.as_mut(), moved.elapsed());
                 if end.is_none()
                     && !told
+                    && (goal.until == Until::Ready || moved.elapsed() >= EXPLAIN)
                     && let Some(words) = watched(&detail, goal)
                 {
                     told = true;
@@ -104,7 +112,7 @@ pub(super) async fn follow(
         if let Some(limit) = goal.limit.filter(|limit| begun.elapsed() >= *limit) {
             break Err(too_long(goal.app, limit));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep((begun.elapsed() / 25).clamp(LOOK_MIN, LOOK)).await;
     };
     progress.finish(last.as_ref());
     match (result, &last) {
@@ -150,7 +158,13 @@ fn judge(
     if detail.failed {
         return Some(Err(failure(detail, goal.app)));
     }
-    detail.settled.then_some(Ok(()))
+    let serves = match goal.until {
+        Until::Serving(monitored) => {
+            !detail.watched.is_empty() && !detail.watched.iter().any(|one| monitored.contains(one))
+        }
+        Until::Ready | Until::Started => false,
+    };
+    (detail.settled || serves).then_some(Ok(()))
 }
 
 /// Returns a message if all replicas are running and only being monitored. Waits below a second are
@@ -181,6 +195,13 @@ fn undone(detail: &AppDetail, app: &AppName) -> Option<CliError> {
         .collect();
     let error = CliError { kind: Kind::User, complaints, excerpt: None };
     (!error.complaints.is_empty()).then_some(error)
+}
+
+/// Returns what has failed in an app, which the command that made the change may not have seen.
+pub(super) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
+    let app = &detail.summary.app;
+    let error = undone(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));
+    error.into_iter().flat_map(|error| error.complaints).map(|one| one.message).collect()
 }
 
 /// Returns true if a replica or an update has changed.

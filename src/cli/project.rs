@@ -1,5 +1,7 @@
 //! Loads and translates the Compose file, and finds the name of the app.
 
+use std::collections::BTreeSet;
+
 use super::args::{ProjectArgs, now};
 use super::errors::{CliError, Complaint, Kind};
 use super::printer::{self, Paint, coloured, line};
@@ -8,7 +10,9 @@ use crate::api::edits;
 use crate::compose::{
     self, Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated,
 };
-use crate::model::{AppName, HostId, MountSource, Revision, SealedRevision, is_os_path};
+use crate::model::{
+    AppName, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
+};
 use crate::translate::{self, Note, Places, Translation, Verdict};
 
 /// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
@@ -176,6 +180,8 @@ pub(super) struct Translated {
     pub(super) folder: String,
     /// The only host for the app, see [`one_host`].
     pub(super) host: Option<String>,
+    /// Services for which the file says how updates are judged.
+    pub(super) monitored: BTreeSet<ServiceName>,
 }
 
 /// Returns the project for the cluster. Prints what differs from the file.
@@ -212,7 +218,8 @@ pub(super) fn translated(
         }
         let folder = loaded.project.working_dir.to_string_lossy().into_owned();
         let host = one_host::chosen(&loaded.project.environment);
-        return Ok(Translated { translation, folder, host });
+        let monitored = monitored(&loaded);
+        return Ok(Translated { translation, folder, host, monitored });
     }
     let complaints = translation.refusals.iter().map(|note| Complaint {
         message: format!(
@@ -224,6 +231,24 @@ pub(super) fn translated(
         hint: note.remedy.clone(),
     });
     Err(CliError { kind: Kind::User, complaints: complaints.collect(), excerpt: None })
+}
+
+/// Returns the services for which the file says how updates are judged or ended. A revision does not show whether a
+/// default value was spelled out.
+fn monitored(loaded: &Loaded) -> BTreeSet<ServiceName> {
+    let services = loaded.project.services.iter().filter(|(_, service)| {
+        let deploy = service.deploy.as_ref();
+        let update = deploy.and_then(|deploy| deploy.update_config.as_ref());
+        let is_judged = update.is_some_and(|update| {
+            update.monitor.is_some()
+                || update.failure_action.is_some()
+                || update.max_failure_ratio.is_some()
+        });
+        is_judged
+            || deploy.is_some_and(|deploy| deploy.rollback_config.is_some())
+            || service.other.contains_key("x-rollout")
+    });
+    services.map(|(name, _)| ServiceName::new(name)).collect()
 }
 
 /// Refuses services that need files or volumes of this machine. With a context, this machine is not

@@ -10,8 +10,8 @@ use crate::api::{SubmitRequest, edits};
 
 /// Restore an older revision of an app
 ///
-/// Shows the changes, applies them, and waits until all replicas are running, as `up` does. The
-/// default is the previous revision, except for those that were rolled back automatically. Data in
+/// Shows the changes, applies them, and waits until all replicas are running, as `up --wait` does.
+/// The default is the previous revision, except for those that were rolled back automatically. Data in
 /// volumes is not restored.
 #[derive(Debug, clap::Args)]
 pub(super) struct RollbackArgs {

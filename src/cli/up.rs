@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::apply::{self, Applied, Wait, apply};
+use super::apply::{self, Applied, Wait, apply, apply_until};
 use super::args::ProjectArgs;
 use super::build::{self, Mode};
 use super::drop_in::Dialect;
 use super::errors::{CliError, Outcome};
+use super::follow::{Until, earlier_failures};
 use super::foreground::{OutputArgs, Session};
 use super::lifecycle::stopped_by_hand;
 use super::wanted::{Manner, Recreate, Selection, Wanted};
@@ -18,8 +19,8 @@ use crate::model::AppName;
 
 /// Run a Compose file on the cluster
 ///
-/// Shows the changes, applies them, and waits until all replicas are running. If no agent is running, it starts one,
-/// with a cluster of this host.
+/// Shows the changes, applies them, and waits until all replicas serve. The cluster then keeps watching new replicas,
+/// and rolls back an update that fails. If no agent is running, it starts one, with a cluster of this host.
 ///
 /// With an output option other than `--no-color` and `-t`, it stays in the foreground like `docker compose up`: it
 /// prints the output of the containers until all have exited, and stops them on Ctrl-C.
@@ -30,7 +31,7 @@ pub(super) struct UpArgs {
     /// Do not wait until all replicas are running
     #[arg(short, long)]
     detach: bool,
-    /// Wait until all replicas are running, even with `--detach`
+    /// Wait until new replicas have proven stable and old ones are gone, even with `--detach`
     #[arg(long)]
     wait: bool,
     /// Only show what would change
@@ -248,6 +249,10 @@ async fn bring_up(
     build::build_images(context, &client, &mut wanted.translation, mode).await?;
     let mut session = None;
     let before = before(&client, &wanted.translation.revision.app).await?;
+    // In the foreground, the last command has shown how its containers ended.
+    for failure in before.iter().filter(|_| !in_foreground).flat_map(earlier_failures) {
+        context.printer.warn(&format!("since the last change, {failure}"));
+    }
     if !args.no_start {
         manner.stopped = before.as_ref().map(stopped_by_hand).unwrap_or_default();
     }
@@ -260,6 +265,7 @@ async fn bring_up(
             Some(Session::new(&args.output, selected, translation, before.as_ref(), context)?);
     }
     let pulls_all = pull == Some(Pull::Always);
+    let monitored = std::mem::take(&mut wanted.monitored);
     let request = planned(wanted, (&manner, pulls_all), command, &client, context).await?;
     if let Some(session) = session {
         return session.run(request, (args.timeout != TIMEOUT).then_some(args.timeout)).await;
@@ -269,7 +275,16 @@ async fn bring_up(
     let wait = Wait::asked(detach, args.timeout);
     let wait = if args.wait { wait } else { wait.like(context.dialect) };
     let app = request.revision.app.clone();
-    let applied = apply(context, &client, request, wait).await?;
+    let applied = match wait {
+        // Programs that read the JSON expect the final state of the app.
+        Wait::UpTo(limit) if !args.wait && !context.json => {
+            let until = Some((Until::Serving(&monitored), limit));
+            apply_until(context, &client, request, until).await?
+        }
+        Wait::UpTo(_) | Wait::Started(_) | Wait::No => {
+            apply(context, &client, request, wait).await?
+        }
+    };
     if detach {
         context.printer.say(&super::follow::how_to_look(&app));
     }

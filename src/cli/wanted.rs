@@ -163,6 +163,8 @@ pub(super) struct Wanted {
     pub(super) selected: Vec<String>,
     /// The only host for the app, see [`one_host`].
     pub(super) host: Option<String>,
+    /// See [`Translated::monitored`].
+    pub(super) monitored: BTreeSet<ServiceName>,
 }
 
 impl Wanted {
@@ -178,7 +180,7 @@ impl Wanted {
         context: &Context,
     ) -> Result<Self, CliError> {
         let Selection { project, no_deps, services } = selection;
-        let Translated { mut translation, folder, host } =
+        let Translated { mut translation, folder, host, monitored } =
             project::translated(&global.then(project), &services, command, context)?;
         if let Some(host) = &host {
             one_host::keep_on(host, &mut translation.revision);
@@ -190,7 +192,7 @@ impl Wanted {
             translation.revision.jobs.clear();
             translation.builds.retain(|build| names.contains(&ServiceName::new(&build.service)));
         }
-        Ok(Self { translation, folder, selected: services, host })
+        Ok(Self { translation, folder, selected: services, host, monitored })
     }
 
     /// Returns the plan without building images, and the images that `up` would build.

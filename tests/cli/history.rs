@@ -3,7 +3,7 @@
 use muster::api::RolloutView;
 use muster::model::{RolloutOrder, Stage};
 
-use crate::harness::{Cluster, check};
+use crate::harness::{Cluster, check, wait_until};
 
 const SHOP: &str = "\
 services:
@@ -18,6 +18,57 @@ fn two() -> Cluster {
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));
     assert_eq!(cluster.run("up -q").code, 0);
     cluster
+}
+
+#[test]
+fn up_returns_when_a_service_serves_and_says_that_it_is_still_watched() {
+    let cluster = two();
+    cluster.agent.state().watched = vec!["web".into()];
+    let update = RolloutView { failed: 0, ..rolling(Stage::Rolling, None) };
+    cluster.agent.state().rollouts.insert("web".into(), update);
+    let order = "    deploy: { update_config: { order: start-first } }\n";
+    cluster.sandbox.write("compose.yaml", &format!("{SHOP}{order}"));
+    let ended = cluster.run("up");
+    let end = "app `shop` is up after [TIME] s\n\
+               the cluster is still watching `web` for crashes; check with `muster ps -p shop`\n";
+    assert!(ended.code == 0 && ended.stderr.ends_with(end), "{ended:?}");
+    assert!(!ended.stderr.contains("is being updated"), "{ended:?}");
+}
+
+#[test]
+fn up_waits_for_the_verdict_if_the_command_or_the_file_asks_for_it() {
+    for (words, setting) in [
+        ("up --wait", "deploy: {}"),
+        ("up --json", "deploy: {}"),
+        ("up", "deploy: { update_config: { monitor: 5s } }"),
+        ("up", "deploy: { update_config: { failure_action: rollback } }"),
+        ("up", "deploy: { update_config: { max_failure_ratio: 0.5 } }"),
+        ("up", "deploy: { rollback_config: { parallelism: 2 } }"),
+        ("up", "x-rollout: { drain: 20s }"),
+    ] {
+        let cluster = Cluster::new(&format!("{SHOP}    {setting}\n"));
+        cluster.agent.state().watched = vec!["web".into()];
+        let up = cluster.sandbox.command(words).spawn().unwrap();
+        // The fake reports `web` as watched after a few queries.
+        wait_until("`up` keeps asking", || {
+            cluster.agent.state().apps.values().any(|(_, n_queries)| *n_queries > 8)
+        });
+        let undone = rolling(Stage::RolledBack, Some("replica `web/1` keeps crashing"));
+        cluster.agent.state().rollouts.insert("web".into(), undone);
+        let ended = cluster.sandbox.end_of(up);
+        assert_eq!(ended.code, 1, "`{words}` with `{setting}`: {ended:?}");
+    }
+}
+
+#[test]
+fn the_next_up_reports_an_update_that_failed_later() {
+    let cluster = two();
+    let undone = rolling(Stage::RolledBack, Some("replica `web/1` keeps crashing"));
+    cluster.agent.state().rollouts.insert("web".into(), undone);
+    let ended = cluster.run("up --detach");
+    let warning = "warning: since the last change, service `web` was rolled back to revision 1: \
+                   replica `web/1` keeps crashing\n";
+    assert!(ended.code == 0 && ended.stderr.starts_with(warning), "{ended:?}");
 }
 
 fn rolling(stage: Stage, reason: Option<&str>) -> RolloutView {

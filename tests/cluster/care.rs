@@ -40,7 +40,7 @@ fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
     muster(&format!("notify add own --after 2s --command {}", tell.display()));
     muster(&format!("log-sink add disk file://{}", sink.display()));
     cluster.compose("shop", &chatty(2));
-    muster("up");
+    muster("up --wait");
 
     wait_for("all old lines are saved", LATER, || {
         muster("logs --previous --no-log-prefix").lines().count() == 2 * LINES

@@ -70,7 +70,7 @@ fn a_program_sees_the_address_of_its_client_through_every_host() {
          command: [python3, -uc, {serve}]\n    ports: ['8081:80', '8081:80/udp']\n"
     );
     let folder = cluster.compose("address", &file);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let there = cluster.host_of("who");
     let others: Vec<String> = cluster.hosts().into_iter().filter(|host| *host != there).collect();
     for host in cluster.hosts() {

@@ -163,7 +163,7 @@ fn a_changed_service_stays_with_its_folder(cluster: &Cluster) {
     let folder = cluster.compose("notes", &notes("blue"));
     cluster.muster_in("h3", &folder, &["up"]).success();
     cluster.compose("notes", &notes("green"));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     assert_eq!(cluster.host_of("notes"), "h3");
     let again = cluster.muster_in("h2", &folder, &["plan"]);
     assert_eq!(again.code, 0, "nothing is to change: {again:?}");
@@ -340,10 +340,10 @@ fn data_in_volumes_without_a_name_outlives_its_container() {
     let muster = |arguments: &[&str]| cluster.muster_in("h1", &folder, arguments).success();
     for (page, expected) in [("one", "one"), ("two", "one two")] {
         write("compose.yaml", &DIARY.replace("PAGE", page));
-        muster(&["up"]);
+        muster(&["up", "--wait"]);
         pages(expected);
     }
-    muster(&["up", "--force-recreate"]);
+    muster(&["up", "--wait", "--force-recreate"]);
     pages("one two two");
     let drain = ["node", "drain", "--dry-run", &cluster.host_of("diary")];
     let warning = cluster.muster("h1", &drain).stderr;

@@ -123,7 +123,7 @@ fn members_of_a_database_find_one_another_and_survive_a_host() {
     let changed =
         file.replace("ETCD_DATA_DIR", "ETCD_AUTO_COMPACTION_RETENTION: 1h\n      ETCD_DATA_DIR");
     let folder = cluster.compose(APP, &changed);
-    cluster.muster_in("h2", &folder, &["up"]).success();
+    cluster.muster_in("h2", &folder, &["up", "--wait"]).success();
     let updated = members(&cluster, APP, 3);
     for (index, member) in &updated {
         assert_ne!(member.1, back[index].1, "replica {index} was replaced");

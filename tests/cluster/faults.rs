@@ -29,7 +29,7 @@ fn row_06_07_replicas_of_a_dead_host_come_back_elsewhere() {
     let Some(cluster) = Cluster::form(3) else { return };
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let before = cluster.spread(&HOSTS, "page");
     assert_eq!(before.values().copied().collect::<Vec<_>>(), [2, 2, 2], "{before:?}");
 
@@ -90,7 +90,7 @@ fn row_03_replicas_that_end_with_docker_run_elsewhere_and_others_stay() {
     let Some(cluster) = Cluster::form(3) else { return };
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     // Containers of h2 run on without Docker, those of h3 do not.
     let set = "sed -i 's/^{/{ \"live-restore\": true,/' /etc/docker/daemon.json";
     assert_eq!(cluster.exec("h2", &["sh", "-c", set]).code, 0);
@@ -137,7 +137,7 @@ fn the_last_of_three_hosts_still_takes_up() {
         cluster.load(host, &["busybox:1"]);
     }
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     // The first host goes first: the one that made the cluster is not special.
     cluster.control(&["kill", "h1"]);
     cluster.await_alive("h3", 2);
@@ -169,7 +169,7 @@ fn row_01_a_killed_agent_restarts_no_container() {
     let Some(cluster) = Cluster::form(2) else { return };
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let started = |host: &&str| started(&cluster, host, &["page"]);
     let before: Vec<Vec<String>> = HOSTS[..2].iter().map(started).collect();
     assert_eq!(before.iter().map(Vec::len).sum::<usize>(), 6);

@@ -170,7 +170,7 @@ fn scripts_find_and_stop_containers_with_docker() {
     assert!(address("db").is_some());
     assert_eq!(address("store"), address("db"));
     std::fs::write(folder.join("compose.yaml"), NAMED.replace("ROUND: 1", "ROUND: 2")).unwrap();
-    run(&cluster, &folder, "up");
+    run(&cluster, &folder, "up --wait");
     assert!(docker("exec named-web-1 env").contains("ROUND=2"));
     assert_ne!(docker("inspect -f {{.Id}} named-web-1"), old);
     assert_eq!(run(&cluster, &folder, "ps --format {{.Name}}"), "store\nnamed-web-1\n");

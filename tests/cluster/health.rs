@@ -226,7 +226,7 @@ fn an_update_without_a_health_check_waits_until_the_program_listens() {
     let Some(cluster) = Cluster::form(2) else { return };
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("slow", &slow(1));
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let pages = TWO.map(|host| cluster.page(host, 8000));
     assert!(pages.iter().all(Option::is_some), "`up` ends before it listens: {pages:?}");
     let containers = || TWO.map(|host| cluster.containers(host, "slow")).concat();
@@ -234,7 +234,7 @@ fn an_update_without_a_health_check_waits_until_the_program_listens() {
 
     let visitors = Visitors::come(&cluster, &TWO, 8000);
     std::fs::write(folder.join("compose.yaml"), slow(2)).expect("the folder is ours");
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let after = containers();
     assert!(after.len() == 2 && after.iter().all(|id| !before.contains(id)), "{after:?}");
     let visits = visitors.leave();

@@ -52,7 +52,7 @@ fn bad_input_changes_nothing() {
     cluster.load("h1", &["busybox:1"]);
     let good = "services:\n  one:\n    image: busybox:1\n    command: httpd -f -p 9000\n    stop_signal: SIGKILL\n    ports: [\"9000:9000\"]\n";
     let folder = cluster.compose("good", good);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let before = state(&cluster);
 
     let cases: [(&str, &str, &[&str]); 6] = [

@@ -34,7 +34,7 @@ fn an_app_larger_than_a_message_is_taken_by_a_host_that_is_not_its_coordinator()
     }
     let large = small.replace("}", &format!(", configs: [{mounted}]}}")) + "configs:\n" + &configs;
     cluster.compose("large", &large);
-    cluster.muster_in(&other.name, &folder, &["up"]).success();
+    cluster.muster_in(&other.name, &folder, &["up", "--wait"]).success();
 
     let expected = cluster.shell("h1", &folder, "cat $(seq -f %g.txt 0 17) | md5sum").success();
     let id = cluster.containers(&cluster.host_of("web"), "web").remove(0);

@@ -15,7 +15,7 @@ fn page() -> Option<Cluster> {
     let cluster = Cluster::form(3)?;
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let spread = cluster.spread(&HOSTS, "page");
     assert_eq!(spread.values().copied().collect::<Vec<_>>(), [2, 2, 2], "{spread:?}");
     Some(cluster)
@@ -175,7 +175,7 @@ fn row_09_either_half_of_two_hosts_goes_on() {
     let Some(cluster) = Cluster::form(2) else { return };
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     cluster.control(&["partition", "h1", "h2"]);
     cluster.await_alive("h1", 1);
     cluster.await_alive("h2", 1);
@@ -218,7 +218,7 @@ fn row_20_a_full_disk_refuses_changes_and_serves() {
     cluster.start_agent("h1");
     cluster.muster("h1", &["init"]).success();
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let before = cluster.containers("h1", "page");
     let fill = ["sh", "-c", "yes | dd of=/var/lib/muster/ballast bs=64k status=none; sync"];
     cluster.exec("h1", &fill);
@@ -271,7 +271,7 @@ fn row_21_a_host_whose_docker_has_no_room_gets_nothing_new() {
     cluster.gather(&[]);
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     assert_eq!(cluster.spread(&HOSTS, "page").len(), 3, "a small image fits on all three");
     let before = cluster.containers("h2", "page");
     // An image that does not fit on h2: 100 MB that do not compress.

@@ -72,7 +72,7 @@ measure_death() {
   local address report=$WORK/steady opening
   form_hosts 3 "$PYTHON"
   write_dying_app
-  (cd "$WORK/dying" && lab exec h1 "$MUSTER" up >"$WORK/dying.log" 2>&1) || fail "$(tail -n 5 "$WORK/dying.log")"
+  (cd "$WORK/dying" && lab exec h1 "$MUSTER" up --wait >"$WORK/dying.log" 2>&1) || fail "$(tail -n 5 "$WORK/dying.log")"
   [[ $(running_on h3) != 0 ]] || fail "nothing runs on the host that is to die"
   address=$(service_address dying server)
   lab exec h1 nsenter -t "$(process_of h1 client)" -n python3 "$HERE/connections.py" \
@@ -156,7 +156,7 @@ bench_leaving() {
   with_muster || return 0
   form_hosts 3 "$PYTHON"
   write_leaving_app
-  (cd "$WORK/leaving" && lab exec h1 "$MUSTER" up >"$WORK/leaving.log" 2>&1) || fail "$(tail -n 5 "$WORK/leaving.log")"
+  (cd "$WORK/leaving" && lab exec h1 "$MUSTER" up --wait >"$WORK/leaving.log" 2>&1) || fail "$(tail -n 5 "$WORK/leaving.log")"
   address=$(service_address leaving server)
   for ((round = 0; round < LEAVING_ROUNDS; round++)); do
     measure_leaving "$address" "h$((round % 3 + 1))"

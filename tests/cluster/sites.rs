@@ -65,7 +65,7 @@ fn sites_are_served_through_every_host_while_everything_changes() {
     let socket = Socket::open(&cluster, &folder, "h2");
     let visitors = Visitors::come(&cluster, &HOSTS, 80);
     std::fs::write(folder.join("compose.yaml"), site(2)).expect("the folder is ours");
-    cluster.muster_in("h1", &folder, &["up"]).success();
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     wait_for("version 2 is served", SOON, || {
         HOSTS.iter().all(|host| {
             asked(&cluster, host, &folder, "https://photos.example/").starts_with("2\n 200")

@@ -41,7 +41,7 @@ bench_soak() {
   with_muster || return 0
   form_hosts 3 "$PYTHON"
   write_leaving_app
-  (cd "$WORK/leaving" && lab exec h1 "$MUSTER" up >"$WORK/leaving.log" 2>&1) || fail "$(tail -n 5 "$WORK/leaving.log")"
+  (cd "$WORK/leaving" && lab exec h1 "$MUSTER" up --wait >"$WORK/leaving.log" 2>&1) || fail "$(tail -n 5 "$WORK/leaving.log")"
   address=$(service_address leaving server)
   began=$SECONDS
   begin_load "$address" "$SOAK_S"

@@ -50,7 +50,7 @@ fn a_secret_of_the_cluster_reaches_containers_and_is_rotated() {
     run(&cluster, "h1", &folder, "MUSTER configs create site site");
     let stored = || cluster.muster("h2", &["configs", "show", "site"]).stdout.len() == SIZE;
     wait_for("the config on the other host", SOON, stored);
-    run(&cluster, "h2", &folder, "MUSTER up");
+    run(&cluster, "h2", &folder, "MUSTER up --wait");
     expect_page(&cluster, "first");
     let url = format!("http://{}:8089/site", cluster.address("h1"));
     let site = cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).stdout;

@@ -52,7 +52,7 @@ fn only_the_layers_that_a_host_lacks_travel() {
     let moved = ["web:1", "web:2"].map(|image| {
         let before = received(&cluster, "h2");
         let folder = cluster.compose("web", &on("h2", image));
-        cluster.muster_in("h1", &folder, &["up"]).success();
+        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
         assert_eq!(cluster.containers("h2", "idle").len(), 1);
         received(&cluster, "h2") - before
     });
@@ -79,7 +79,7 @@ fn an_image_arrives_by_whatever_name_a_file_has_for_it() {
     }
     for name in names {
         let folder = cluster.compose("named", &on("h2", &name));
-        cluster.muster_in("h1", &folder, &["up"]).success();
+        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
         assert_eq!(cluster.containers("h2", "idle").len(), 1, "{name}");
     }
     let images = cluster.docker("h2", &["images", "--format", "{{.Repository}}:{{.Tag}}"]);
@@ -95,7 +95,7 @@ fn images_travel_between_the_image_stores_of_docker_and_containerd() {
     }
     let run = |host: &str, image: &str| {
         let folder = cluster.compose(host, &on(host, image));
-        cluster.muster_in("h1", &folder, &["up"]).success();
+        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
         let [container] = &cluster.containers(host, "idle")[..] else { panic!("there is one") };
         container.clone()
     };

@@ -42,7 +42,7 @@ services:
     deploy: { mode: global, placement: { constraints: ["node.hostname!=h1"] } }
 YAML
   began=$(now_ms)
-  (cd "$WORK/$1" && lab exec h1 "$MUSTER" up) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
+  (cd "$WORK/$1" && lab exec h1 "$MUSTER" up --wait) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
   take_time "$began" "${RECEIVERS[@]}"
 }
 

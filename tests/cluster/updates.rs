@@ -166,6 +166,40 @@ fn row_29_what_ends_a_moment_after_its_first_start_fails_up_with_its_last_words(
     ended.success();
 }
 
+#[test]
+fn row_29_an_update_that_crashes_after_it_has_served_is_undone_and_reported() {
+    let Some(cluster) = Cluster::form(1) else { return };
+    cluster.load("h1", &["busybox:1"]);
+    let up = |version: u32, then: &str| {
+        let text = format!(
+            "services:
+  page:
+    image: busybox:1
+    command: sh -c 'echo {version} >/tmp/index.html; httpd -p 80 -h /tmp; {then}'
+    stop_signal: SIGKILL
+    ports: ['8082:80']
+"
+        );
+        cluster.muster_in("h1", &cluster.compose("late", &text), &["up"])
+    };
+    up(1, "sleep 1d").success();
+    // A slow `up` may see the crash itself.
+    let ended = up(2, "sleep 2; exit 3");
+    let expected = if ended.code == 0 { "is still watching `page`" } else { "was rolled back" };
+    assert!(ended.stderr.contains(expected), "{ended:?}");
+    wait_for("the update is rolled back", LATER, || {
+        cluster.ps("h1", "late").is_some_and(|detail| stage(&detail) == Some(Stage::RolledBack))
+    });
+    wait_for("version 1 is served", SOON, || cluster.page("h1", 8082).as_deref() == Some("1\n"));
+    let events = cluster.muster("h1", &["events"]).success();
+    assert!(events.contains("service `page` of app `late` was rolled back"), "{events}");
+
+    let ended = up(3, "sleep 1d");
+    let warning = "warning: since the last change, service `page` was rolled back to revision 1";
+    assert!(ended.code == 0 && ended.stderr.contains(warning), "{ended:?}");
+    wait_for("version 3 is served", SOON, || cluster.page("h1", 8082).as_deref() == Some("3\n"));
+}
+
 fn all_containers(cluster: &Cluster) -> Vec<String> {
     HOSTS.iter().flat_map(|host| cluster.containers(host, "page")).collect()
 }

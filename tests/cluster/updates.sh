@@ -63,7 +63,7 @@ update_for() { # SECONDS COMMAND…
 
 muster_update() { # VERSION
   write_updates_app "$1"
-  (cd "$WORK/pages" && lab exec h2 "$MUSTER" up >"$WORK/update.log" 2>&1) || fail "$(tail -n 5 "$WORK/update.log")"
+  (cd "$WORK/pages" && lab exec h2 "$MUSTER" up --wait >"$WORK/update.log" 2>&1) || fail "$(tail -n 5 "$WORK/update.log")"
 }
 
 # Three replicas, each with the port of its host: the mesh of Swarm needs ip_vs, which not every kernel
@@ -297,11 +297,11 @@ bench_deaths() {
     say "answers after a host died, ms: it was the Home ${HOMES[*]:-never}, it was not ${OTHERS[*]:-never}"
     say "containers started again after, ms: ${KILLED[*]}; Docker told of their ends after ${NOTICED[*]}"
     mine=$(in_seconds "$(largest "${all[@]}")") killed=$(in_seconds "$(largest "${KILLED[@]}")")
-    figure "host dead to first answer, worst of ${#all[@]}" "$mine" target 10 s
+    figure "host dead to first answer, worst of ${#all[@]}" "$mine" target 5 s
     # Which host is whose Home is not ours to choose.
     if ((${#HOMES[@]})); then
       home=$(in_seconds "$(largest "${HOMES[@]}")")
-      figure "the same, it was the Home, worst of ${#HOMES[@]}" "$home" target 10 s
+      figure "the same, it was the Home, worst of ${#HOMES[@]}" "$home" target 5 s
     fi
     figure "container killed to started, worst of ${#KILLED[@]}" "$killed" target 1 s
     KILLED=() NOTICED=()
@@ -339,7 +339,7 @@ containers_of() { # SERVICE
 
 update_example() { # FOLDER SERVICE VERSION
   printf 'services:\n  %s:\n    environment:\n      VERSION: "%s"\n' "$2" "$3" >"$1/compose.override.yaml"
-  (cd "$1" && lab exec h3 "$MUSTER" up >"$WORK/example.log" 2>&1) || fail "$1: $(tail -n 5 "$WORK/example.log")"
+  (cd "$1" && lab exec h3 "$MUSTER" up --wait >"$WORK/example.log" 2>&1) || fail "$1: $(tail -n 5 "$WORK/example.log")"
 }
 
 bench_examples() {

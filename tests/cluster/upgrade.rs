@@ -155,6 +155,8 @@ impl Mixed<'_> {
         assert!(text.contains(STORE), "the place for another service is there");
         self.cluster.compose("pages", &text);
         self.muster(index, &["up"]).success();
+        // The released version has no `--wait`.
+        self.cluster.await_settled(HOSTS[index], "pages");
         for host in HOSTS {
             wait_for(&format!("{host} serves version {version}"), LATER, || {
                 self.cluster.page(host, PORT).is_some_and(|page| page.trim() == version)

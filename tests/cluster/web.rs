@@ -18,7 +18,7 @@ fn web_redis_runs_on_three_hosts_from_images_that_one_has() {
     nodes_say_the_truth(&cluster);
     cluster.load("h1", &["python:3.11-slim", "redis:7"]);
 
-    cluster.muster_in("h1", &example(APP), &["up"]).success();
+    cluster.muster_in("h1", &example(APP), &["up", "--wait"]).success();
 
     let detail = cluster.ps("h2", APP).expect("the app is known on every host");
     assert!(detail.settled && !detail.failed, "{detail:?}");

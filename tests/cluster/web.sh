@@ -42,7 +42,7 @@ configs:
         server { listen 80 backlog=4096; location / { return 200 "the page of a small service\n"; } }
       }
 YAML
-  (cd "$WORK/web" && lab exec h1 "$MUSTER" up) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
+  (cd "$WORK/web" && lab exec h1 "$MUSTER" up --wait) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
 }
 
 address_of() { # SERVICE

@@ -43,6 +43,7 @@ const CHANGES: &[&str] = &[
     "settled",
     "started",
     "version",
+    "watched",
     "watched_ms",
 ];
 /// Routes whose responses never change.

@@ -34,7 +34,7 @@ def test(cluster: Cluster) -> None:
     check(len(hosts) > n_before, f"{n_before} replicas grew to {len(hosts)}, on {', '.join(hosts)}")
 
     cluster.variables["MAGIKA"] = NEW
-    cluster.command("up")
+    cluster.command("up", "--wait")
     n_during = len(outcomes(log))
     eventually("the clients go on", lambda: len(outcomes(log)) > n_during + 200)
     stop.touch()

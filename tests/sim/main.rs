@@ -335,6 +335,12 @@ fn row_29_what_ends_a_moment_after_its_first_start_is_never_taken_for_good() {
 }
 
 #[test]
+fn row_29_an_update_that_crashes_after_up_has_returned_is_undone() {
+    let met = runs("row_29_an_update_that_crashes", rollouts::watched, &[1, 3]);
+    met.require(&[("undone", met.undone)]);
+}
+
+#[test]
 fn row_45_an_update_that_is_undone_survives_its_coordinator_at_each_step() {
     let met = runs("row_45_an_update_that", rollouts::coordinator_dies_while_undoing, &[3, 5]);
     met.require(&[("undone", met.undone)]);

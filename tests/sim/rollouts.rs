@@ -120,6 +120,39 @@ pub(crate) fn bad_first(run: &mut Run) {
     }
 }
 
+/// Returns true if a host tells `up` that it may return before `web` has proven stable.
+fn is_watched(world: &World) -> bool {
+    let cores = world.running().filter_map(|host| host.core.as_ref());
+    let mut apps = cores.filter_map(|core| views::app(core, &shop_name(), WallSeconds(0)).ok());
+    apps.any(|app| app.watched.contains(&"web".into()))
+}
+
+/// A new version counts as serving before it has proven stable, and is still undone if it crashes after that. One that
+/// never listens does not count, and neither does a first start without a port.
+pub(crate) fn watched(run: &mut Run) {
+    let version = |image: &str, expose: &[&str]| {
+        let mut revision = updated_by(shop_of(image, WANTED, "watched"), policy(0, true));
+        let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
+        web.container.expose = expose.iter().map(ToString::to_string).collect();
+        revision
+    };
+    let is_watched_soon = |run: &mut Run, revision: Revision| {
+        run.up(&revision, "up");
+        run.world.wait_for(Duration::from_secs(15), is_watched).is_some()
+    };
+    run.up(&removed(Intent::Remove), "down");
+    run.expect_settled("after down");
+    assert!(!is_watched_soon(run, version("app:1", &[])), "nothing shows that it works");
+    run.expect_settled("after the first start");
+    let before = spec(run).expect("all run the same");
+    for expose in [&[][..], &["80/tcp"]] {
+        assert!(is_watched_soon(run, version("crash:1", expose)), "{}", run.describe());
+        expect_undone(run, &before, "crash:1", "after it was watched");
+        run.world.met.undone += 1;
+    }
+    assert!(!is_watched_soon(run, version("mute:1", &["80/tcp"])), "it does not listen");
+}
+
 /// Versions that never answer, or only badly, are undone, and as many serve as should all along.
 pub(crate) fn never_ready(run: &mut Run) {
     for image in ["mute:1", "rude:1"] {

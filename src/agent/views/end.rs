@@ -15,6 +15,10 @@ use crate::model::{
     Phase, Plan, RecordKey, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Stage,
 };
 
+/// How long a new replica has to be ready before it counts as serving. By then, its host has reported a program that
+/// exits at once, and the other hosts send connections to it.
+const SERVING: Duration = Duration::from_millis(500);
+
 /// Returns replicas of an app that still exist on hosts but are no longer wanted.
 pub(super) fn left_over(core: &Core, app: &AppName) -> usize {
     core.view().statuses().filter(|(_, status)| status.replica.app == *app).count()
@@ -55,11 +59,8 @@ pub(super) fn course(
     }
     let targets = targets_now(view, revision, Some(plan));
     // A running replica that only waits to move off a drained host is complete.
-    let is_up = |a: &Assignment| {
-        let target = targets.get(&a.replica.service);
-        if target.is_some_and(ends) { has_completed(view, a) } else { view.is_up(a) }
-    };
-    if !are_all(view, revision, plan, &targets, is_up) {
+    let is_good = |a: &Assignment| is_up(view, targets.get(&a.replica.service), a);
+    if !are_all(view, revision, plan, &targets, is_good) {
         return Course::Moving;
     }
     let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
@@ -70,6 +71,95 @@ pub(super) fn course(
         Duration::ZERO => Course::Settled,
         left => Course::Watched(left),
     }
+}
+
+/// Returns the services whose new replicas serve, but are still being observed or have predecessors left. Returns
+/// `None` if anything else is pending.
+pub(super) fn watched(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    plan: Option<&Plan>,
+) -> Option<BTreeSet<ServiceName>> {
+    let plan = plan.filter(|plan| plan.revision == *revision.id())?;
+    let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
+    let mut waiting = plan.waiting.keys().map(|name| parse_replica(name));
+    if revision.intent != Intent::Run
+        || !plan.requests.values().all(|progress| progress.done)
+        || !waiting.all(|replica| replica.is_some_and(|one| is_ignored(revision, plan, &one)))
+    {
+        return None;
+    }
+    let mut watched = BTreeSet::new();
+    for (service, rollout) in plan.rollouts.iter().filter(|(one, _)| revision.hold(one).is_none()) {
+        if rollout.stage != Stage::Rolling || !rollout.failed.is_empty() {
+            return None;
+        }
+        watched.insert(service.clone());
+    }
+    let targets = targets_now(view, revision, Some(plan));
+    for a in plan.assignments.iter().filter(|a| !is_run(&a.replica)) {
+        let service = &a.replica.service;
+        if let Some(hold) = revision.hold(service) {
+            is_as_held(view, a, hold.state).then_some(())?;
+            continue;
+        }
+        let is_updated = plan.rollouts.contains_key(revision.leader(service));
+        if a.outgoing {
+            is_updated.then_some(())?;
+            continue;
+        }
+        let target = targets.get(service)?;
+        (target.spec_hash == a.spec_hash && is_up(view, Some(target), a)).then_some(())?;
+        if is_updated || !left_to_watch(view, target, a).is_zero() {
+            is_serving(view, target, a, is_updated).then_some(())?;
+            watched.insert(service.clone());
+        }
+    }
+    let statuses = view.statuses().map(|(_, status)| status);
+    for status in statuses.filter(|one| one.replica.app == revision.app && !is_run(&one.replica)) {
+        let planned = plan.of_replica(&status.replica);
+        if planned.iter().all(|a| a.generation != status.generation) {
+            // Containers of removed replicas have to be gone.
+            planned.iter().find(|a| a.generation > status.generation)?;
+            watched.insert(status.replica.service.clone());
+        }
+    }
+    // Services that restart after an update of another one are still to be replaced.
+    let mut dependencies = revision.deployments.values().flat_map(|one| &one.depends_on);
+    let restarts = dependencies.any(|(on, how)| how.restart && plan.rollouts.contains_key(on));
+    (!restarts).then_some(watched)
+}
+
+/// Returns true if a user has no reason to wait for a new replica. One without a check or ports cannot show that it
+/// works, so it only qualifies in an update, which the cluster rolls back if it fails.
+fn is_serving(
+    view: &ClusterView<'_>,
+    target: &Target<'_>,
+    assignment: &Assignment,
+    is_updated: bool,
+) -> bool {
+    let Some(status) = view.status(assignment) else { return false };
+    let deployment = &target.deployment;
+    let has_no_ports = deployment.ports.is_empty()
+        && deployment.container.expose.is_empty()
+        && deployment.routes.is_empty()
+        && status.past.exposes.is_none();
+    // After a reload, the checks have not seen the new files yet.
+    assignment.reload.is_none()
+        && status.restarts == 0
+        && view.companions(assignment).next().is_none()
+        && view.ready_for(assignment) >= SERVING
+        && (view.has_answered(assignment) || is_updated && has_no_ports)
+}
+
+/// Returns true if a replica is ready, or has completed if the deployment waits for that.
+fn is_up(view: &ClusterView<'_>, target: Option<&Target<'_>>, assignment: &Assignment) -> bool {
+    if target.is_some_and(ends) { has_completed(view, assignment) } else { view.is_up(assignment) }
+}
+
+/// Returns true if a replica may be without a host: runs come and go, and stopped services need none.
+fn is_ignored(revision: &SealedRevision, plan: &Plan, replica: &ReplicaId) -> bool {
+    plan.runs.contains_key(&replica.service) || revision.hold(&replica.service).is_some()
 }
 
 /// Returns true if every container of the current revision has been started, whether or not it is ready or has exited
@@ -135,11 +225,9 @@ fn are_all(
         .collect();
     // Runs are not considered, as there may always be some.
     let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
-    // Stopped services do not need hosts.
-    let is_ignored =
-        |replica: &ReplicaId| is_run(replica) || revision.hold(&replica.service).is_some();
     let waits = plan.waiting.keys();
-    let mut waits = waits.filter(|name| !parse_replica(name).is_some_and(|one| is_ignored(&one)));
+    let mut waits = waits
+        .filter(|name| !parse_replica(name).is_some_and(|one| is_ignored(revision, plan, &one)));
     let known: BTreeSet<(&ReplicaId, u64)> =
         plan.assignments.iter().map(|a| (&a.replica, a.generation.0)).collect();
     let of_app =

@@ -62,6 +62,7 @@ pub fn detail(replicas: Vec<ReplicaView>, services: Vec<ServiceView>) -> AppDeta
         settled,
         started,
         watched_ms: None,
+        watched: Vec::new(),
         failed,
         warnings: Vec::new(),
     }

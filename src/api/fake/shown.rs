@@ -213,6 +213,7 @@ pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
         settled,
         started,
         watched_ms: None,
+        watched: Vec::new(),
         failed,
         warnings: Vec::new(),
     }

@@ -26,6 +26,8 @@ pub struct FakeState {
     pub history: Vec<SealedRevision>,
     /// Progress of updates by service.
     pub rollouts: BTreeMap<ServiceName, RolloutView>,
+    /// Services that are watched forever once all replicas are up.
+    pub watched: Vec<ServiceName>,
     /// Runs by service name of their replicas, newest first. Each ends after it was queried once.
     pub runs: BTreeMap<ServiceName, Vec<RunView>>,
     /// All started runs, oldest first.
