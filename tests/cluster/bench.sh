@@ -20,6 +20,7 @@ source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/web.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/visits.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/wan.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/dashboard.sh"
+source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/redeploy.sh"
 
 export MUSTER_LAB_NAME=bench
 MUSTER=${MUSTER:-$REPOSITORY/target/release/muster}
@@ -28,7 +29,7 @@ readonly REPLICAS=30 IMAGE=busybox:1 HOSTS=(h1 h2 h3) FIGURES_KEPT=$REPOSITORY/t
 
 usage() {
   cat >&2 <<'USAGE'
-usage: bench.sh [FIGURE…]       figures: start failover memory config large bombs dns
+usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves
                                 examples web visits dashboard install deaths updates (all of these; the last
                                 takes a quarter of an hour), soak (half an hour),
@@ -37,6 +38,7 @@ environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
   MUSTER_PREVIOUS  the earlier version's binary, for `previous`
   ROUNDS   of `start`, the median is printed (3)
+  REDEPLOY_ROUNDS  the same of `redeploy` (9)
   SOAK_S   seconds of `soak` (1800)
   UPDATES_S, UPDATES_RATE  seconds of `updates` (600), requests a second (1700)
   EXAMPLES_S, EXAMPLES_RATE  the same for each of the `examples` (60, 100)
@@ -121,19 +123,22 @@ clear_containers() {
   wait
 }
 
-# Plain `docker run`, a third on each host, the hosts side by side, four at a time.
-start_floor() {
-  local host began jobs=()
+# Plain `docker run`, a third on each host, the hosts side by side, four at a time. With a name, each host first creates
+# that network for its containers, as every Compose tool has to.
+start_floor() { # [NETWORK]
+  local host began jobs=() network=${1:-}
   began=$(now_ms)
   for host in "${HOSTS[@]}"; do
-    lab exec "$host" sh -c "seq $((REPLICAS / ${#HOSTS[@]})) |
-      xargs -P 4 -I{} docker run -d --stop-signal KILL $IMAGE sleep 3600 >/dev/null" &
+    lab exec "$host" sh -c "${network:+docker network create $network >/dev/null &&} seq $((REPLICAS / ${#HOSTS[@]})) |
+      xargs -P 4 -I{} docker run -d ${network:+--network $network} --stop-signal KILL $IMAGE sleep 3600 >/dev/null" &
     jobs+=($!)
   done
   for host in "${jobs[@]}"; do wait "$host"; done
   await_running "$REPLICAS" "${HOSTS[@]}"
   take_time "$began" "${HOSTS[@]}"
   clear_containers
+  [[ -n $network ]] || return 0
+  for host in "${HOSTS[@]}"; do lab exec "$host" docker network rm "$network" >/dev/null; done
 }
 
 swarm_form() {
@@ -207,18 +212,24 @@ start_muster() {
   muster_stop
 }
 
-# The three take turns, so that what else the machine does meets all of them.
+# They take turns, so that what else the machine does meets all of them.
 bench_start() {
-  local round ours=() floor=() swarm=() mine=-
+  local round ours=() floor=() networked=() swarm=() mine=- plain
   for ((round = 1; round <= ROUNDS; round++)); do
     start_floor && floor+=("$TOOK")
+    start_floor floor && networked+=("$TOOK")
     if with_muster; then start_muster && ours+=("$TOOK") && mine=$TOOK; fi
     start_swarm && swarm+=("$TOOK")
-    say "start, round $round: floor ${floor[-1]} ms, ours ${mine} ms, swarm ${swarm[-1]} ms"
+    say "start, round $round: floor ${floor[-1]} ms, with a network ${networked[-1]} ms," \
+      "ours ${mine} ms, swarm ${swarm[-1]} ms"
   done
   if with_muster; then mine=$(seconds_of "$(median "${ours[@]}")"); fi
-  figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "docker run (floor)" \
-    "$(seconds_of "$(median "${floor[@]}")")" s
+  plain=$(median "${floor[@]}")
+  figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "docker run (floor)" "$(seconds_of "$plain")" s
+  figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "target: 1.10 of floor" \
+    "$(seconds_of $((plain * 110 / 100)))" s
+  figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "docker run, network" \
+    "$(seconds_of "$(median "${networked[@]}")")" s
   figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "docker swarm" \
     "$(seconds_of "$(median "${swarm[@]}")")" s
 }
@@ -426,9 +437,9 @@ bench_install() {
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT
