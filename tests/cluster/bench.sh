@@ -21,6 +21,7 @@ source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/visits.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/wan.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/dashboard.sh"
 source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/redeploy.sh"
+source "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/compile.sh"
 
 export MUSTER_LAB_NAME=bench
 MUSTER=${MUSTER:-$REPOSITORY/target/release/muster}
@@ -31,8 +32,8 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves
-                                examples web visits dashboard install deaths updates (all of these; the last
-                                takes a quarter of an hour), soak (half an hour),
+                                examples web visits dashboard install deaths build updates (all of these; the
+                                last two take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
 environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
@@ -267,13 +268,16 @@ bench_failover() {
 
 # --- an idle agent --------------------------------------------------------------------------------
 
-resident_mb() { # HOST
-  awk '/^VmRSS/ { printf "%.1f", $2 / 1024 }' "/proc/$(lab pid "$1" agent)/status"
+# Prints a field of a process's memory status in MB.
+memory_mb() { # PID FIELD
+  awk -v field="$2:" '$1 == field { printf "%.1f", $2 / 1024 }' "/proc/$1/status"
 }
+
+resident_mb() { memory_mb "$(lab pid "$1" agent)" VmRSS; } # HOST
 
 # Resident memory once it no longer falls, or after 15 s.
 bench_memory() {
-  local before now=999999 deadline=$((SECONDS + 15))
+  local before now=999999 deadline=$((SECONDS + 15)) name="idle agent, resident, 3 hosts"
   with_muster || return 0
   while ((SECONDS < deadline)); do
     before=$now
@@ -281,7 +285,9 @@ bench_memory() {
     now=$(resident_mb h1)
     if awk -v a="$before" -v b="$now" 'BEGIN { exit !(a - b < 0.1) }'; then break; fi
   done
-  figure "idle agent, resident, 3 hosts" "$now" "target" 40.0 MB
+  say "$(memory_mb "$(lab pid h1 agent)" RssAnon) MB of the agent are data, the rest are pages of files"
+  figure "$name" "$now" "dockerd beside it" "$(memory_mb "$(lab pid h1 dockerd)" VmRSS)" MB
+  figure "$name" "$now" "target" 30.0 MB
 }
 
 # --- reading a Compose file -----------------------------------------------------------------------
@@ -437,9 +443,9 @@ bench_install() {
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

@@ -135,7 +135,7 @@ bench_dns() {
   figure "names answered on one core" "$(median "${rates[@]}")" "dnsmasq" "$rate" /s
   figure "names answered on one core" "$(median "${rates[@]}")" "target (more is good)" 40000 /s
   figure "names at $STEADY /s, p99" "$(median "${p99s[@]}")" "dnsmasq" "$p99" ms
-  figure "names at $STEADY /s, p99" "$(median "${p99s[@]}")" "target" 1.000 ms
+  figure "names at $STEADY /s, p99" "$(median "${p99s[@]}")" "target" 0.500 ms
   if ((${#flooded[@]})); then
     figure "names while one asks $FLOOD /s, p99" "$(median "${flooded[@]}")" "target" 10.000 ms
   else

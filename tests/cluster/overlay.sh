@@ -1,8 +1,9 @@
 # Speed of packets between containers on two hosts: over tunnels and over routes, beside the plain
-# network under them and a WireGuard in user space (boringtun), in the same run. Sourced by bench.sh.
+# network under them, a WireGuard in user space (boringtun) and a tunnel of the kernel, in the same run.
+# Sourced by bench.sh.
 # shellcheck shell=bash disable=SC2154
 
-readonly STREAM_S=5 PINGS=500 TURNS=${OVERLAY_TURNS:-3}
+readonly STREAM_S=5 PINGS=200 TURNS=${OVERLAY_TURNS:-3}
 
 # What only this measurement needs; says what is missing.
 overlay_tools() {
@@ -28,12 +29,13 @@ stream() { # ADDRESS SERVER… -- CLIENT…
     awk -F'[:,]' '/"sum_received"/ { on = 1 } on && /bits_per_second/ { printf "%d", $2 / 1e6; exit }'
 }
 
-# The middle round trip in milliseconds; what else the machine does hits single ones hard.
+# The middle round trip in milliseconds; what else the machine does hits single ones hard. With a shorter interval,
+# ping would spin between packets and compete for the CPU.
 round_trip() { # ADDRESS CLIENT…
   local address=$1
   shift
   # shellcheck disable=SC2046
-  median $("$@" ping -c "$PINGS" -i 0.01 "$address" | sed -n 's/.*time=\([0-9.]*\) ms/\1/p')
+  median $("$@" ping -c "$PINGS" -i 0.025 "$address" | sed -n 's/.*time=\([0-9.]*\) ms/\1/p')
 }
 
 # The process of a service's container on a host.
@@ -146,22 +148,34 @@ start_peer() {
   done
 }
 
-# Packets of the two containers go by boringtun, over the same bridges and rules. The agents end, and
-# with them their tunnels; the rules stay.
-to_peer() {
+# Creates a tunnel of the kernel that handles each packet on its own, as its WireGuard does, but does not encrypt.
+start_vxlan() {
   local n
+  for n in 1 2; do
+    lab exec "h$n" ip link add vx0 mtu 1420 gso_max_segs 1 type vxlan id 1 dstport 4789 dev eth0 \
+      remote "$(lab addr "h$((3 - n))")" || return 1
+    lab exec "h$n" ip address add "192.0.2.$n/24" dev vx0
+    lab exec "h$n" ip link set vx0 up
+  done
+}
+
+# Routes the packets of the two containers through another device, over the same bridges and rules. The agents
+# end, and with them their tunnels; the rules stay.
+to_device() { # wg0|vx0
+  local n via=()
   for n in 1 2; do lab stop "h$n" agent; done
   for n in 1 2; do
-    lab exec "h$n" nft insert rule ip muster source_guard iifname wg0 accept
-    lab exec "h$n" ip route replace "${SLICES[3 - n]}" dev wg0
+    [[ $1 != vx0 ]] || via=(via "192.0.2.$((3 - n))")
+    lab exec "h$n" nft insert rule ip muster source_guard iifname "$1" accept
+    lab exec "h$n" ip route replace "${SLICES[3 - n]}" "${via[@]}" dev "$1"
   done
 }
 
 # Packets go by the tunnels again.
-to_tunnels() {
+to_tunnels() { # DEVICE
   local n
   for n in 1 2; do
-    lab exec "h$n" ip route del "${SLICES[3 - n]}" dev wg0
+    lab exec "h$n" ip route del "${SLICES[3 - n]}" dev "$1"
     start_agent "h$n" "$WORK/h$n.log"
   done
   await 30 hosts_alive h1 2 || fail "the cluster does not come back"
@@ -174,47 +188,68 @@ is_tunnel_ready() {
     (($(lab exec h1 cat /sys/class/net/muster1/mtu) > 1420))
 }
 
-# Sets STREAM and TRIP of tunnels, and PEER and PEER_TRIP of boringtun or both to `-`, in turns as well.
+# Adds a stream and a round trip through the current device to STREAMS and TRIPS.
+measure_device() { # DEVICE
+  STREAMS[$1]+=" $(stream_inside)"
+  TRIPS[$1]+=" $(round_trip "$ADDRESS" "${INSIDE_1[@]}")"
+}
+
+# Fills STREAMS and TRIPS for the tunnels and for the peers that are available, in turns as well.
 measure_tunnels() {
-  local n turn streams=() trips=() peers=() peer_trips=() has_peer=1
+  local n turn device peers=()
   for n in 1 2; do SLICES[n]=$(slice_of "h$n"); done
-  start_peer || has_peer=
+  if start_peer; then peers+=(wg0); fi
+  if start_vxlan; then peers+=(vx0); else say "no VXLAN to compare with"; fi
   for ((turn = 1; turn <= TURNS; turn++)); do
     await 30 is_tunnel_ready || fail "the tunnel does not stand, or stays narrow"
-    streams+=("$(stream_inside)")
-    trips+=("$(round_trip "$ADDRESS" "${INSIDE_1[@]}")")
-    [[ -n $has_peer ]] || continue
-    to_peer
-    peers+=("$(stream_inside)")
-    peer_trips+=("$(round_trip "$ADDRESS" "${INSIDE_1[@]}")")
-    to_tunnels
+    measure_device muster1
+    for device in "${peers[@]}"; do
+      to_device "$device"
+      measure_device "$device"
+      to_tunnels "$device"
+    done
   done
-  STREAM=$(median "${streams[@]}") TRIP=$(median "${trips[@]}") PEER=- PEER_TRIP=-
-  say "round trips by turns: quic ${trips[*]} ms, boringtun ${peer_trips[*]:--} ms"
-  [[ -n $has_peer ]] || return 0
-  PEER=$(median "${peers[@]}") PEER_TRIP=$(median "${peer_trips[@]}")
+  for device in muster1 "${peers[@]}"; do
+    say "$device by turns:${STREAMS[$device]} Mb/s,${TRIPS[$device]} ms"
+  done
+}
+
+# The median of the numbers in a text, or `-` if it is empty.
+median_of() { # TEXT
+  local numbers
+  read -ra numbers <<<"${1:--}"
+  median "${numbers[@]}"
 }
 
 part_of() { awk -v a="$1" -v part="$2" 'BEGIN { printf "%d", a * part }'; } # NUMBER PART
 
 bench_overlay() {
-  local direct target on_link target_on_link SLICES=() ROUTED PLAIN STREAM TRIP PEER PEER_TRIP BARE
+  local direct plain on_link plain_on_link bare_trip name ours SLICES=() ROUTED PLAIN BARE
+  local -A STREAMS=() TRIPS=()
   overlay_tools || return 0
   with_muster || return 0
   form_pair direct
   measure_routed
-  direct=$ROUTED target=$(part_of "$PLAIN" 0.9)
-  say "between hosts without any overlay: $PLAIN Mb/s"
+  direct=$ROUTED plain=$PLAIN
   measure_on_link
-  on_link=$ROUTED target_on_link=$(part_of "$PLAIN" 0.9)
+  on_link=$ROUTED plain_on_link=$PLAIN
   measure_bare
+  bare_trip=$(round_trip "$ADDRESS" "${INSIDE_1[@]}")
   form_pair quic
   measure_tunnels
-  figure "a TCP stream between containers, direct" "$direct" "target (0.9 of plain)" "$target" Mb/s
-  figure "a TCP stream between containers, direct" "$direct" "without any rule (floor)" "$BARE" Mb/s
+  name="a TCP stream between containers, direct"
+  figure "$name" "$direct" "without any rule (floor)" "$BARE" Mb/s
+  figure "$name" "$direct" "target (0.9 of floor)" "$(part_of "$BARE" 0.9)" Mb/s
+  figure "$name" "$direct" "from host to host" "$plain" Mb/s
   figure "the same on a network of 10 Gb/s, direct" "$on_link" "target (0.9 of plain)" \
-    "$target_on_link" Mb/s
-  figure "a TCP stream between containers, quic" "$STREAM" "boringtun" "$PEER" Mb/s
-  [[ $PEER_TRIP == - ]] || PEER_TRIP=$(awk -v a="$PEER_TRIP" 'BEGIN { printf "%.3f", a * 1.5 }')
-  figure "round trip between containers, quic" "$TRIP" "target (1.5 boringtun)" "$PEER_TRIP" ms
+    "$(part_of "$plain_on_link" 0.9)" Mb/s
+  name="a TCP stream between containers, encrypted" ours=$(median_of "${STREAMS[muster1]}")
+  figure "$name" "$ours" "direct (floor)" "$direct" Mb/s
+  figure "$name" "$ours" "target (0.4 of direct)" "$(part_of "$direct" 0.4)" Mb/s
+  figure "$name" "$ours" "boringtun" "$(median_of "${STREAMS[wg0]:-}")" Mb/s
+  figure "$name" "$ours" "VXLAN, packet by packet" "$(median_of "${STREAMS[vx0]:-}")" Mb/s
+  name="round trip between containers, encrypted" ours=$(median_of "${TRIPS[muster1]}")
+  figure "$name" "$ours" "bare network (floor)" "$bare_trip" ms
+  figure "$name" "$ours" "target (boringtun)" "$(median_of "${TRIPS[wg0]:-}")" ms
+  figure "$name" "$ours" "VXLAN" "$(median_of "${TRIPS[vx0]:-}")" ms
 }
