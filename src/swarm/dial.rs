@@ -8,7 +8,7 @@ use quinn::{ClientConfig, Connection, ConnectionError};
 
 use super::codes::{SILENT, SUPERFLUOUS};
 use super::endpoint::{self, ATTEMPT, IDLE, TunnelPath};
-use super::paths::{Paths, RELAY_OVERHEAD, is_alias};
+use super::paths::{HEADER as RELAY_OVERHEAD, Paths, is_alias};
 use super::transport::{Shared, Transport};
 use muster_core::model::HostId;
 

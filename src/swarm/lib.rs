@@ -76,4 +76,4 @@ pub use tcp_liveness::knock;
 pub use token::{Secret, Token, TokenError};
 pub use tokens::{Invitation, Purpose, RedeemError, Terms, Tokens};
 pub use transport::{Transport, TransportError, TransportStart};
-pub use tunnel::{Tunnel, Unsent};
+pub use tunnel::{Sent, Tunnel};

@@ -18,6 +18,7 @@ use super::incoming::Incoming;
 use super::store::Store;
 use super::tokens::Tokens;
 use super::transport::{Transport, TransportError, TransportStart};
+use super::tunnel::{Sent, Tunnel};
 use muster_core::model::{HostId, WallSeconds};
 use muster_runtime::supervisor::Supervisor;
 
@@ -64,6 +65,26 @@ pub(super) fn soon<F: Future>(what: &'static str, future: F) -> impl Future<Outp
             Err(_) => panic!("{what} did not come ({caller})"),
         }
     }
+}
+
+/// Opens a tunnel from one host to another. Returns both ends.
+pub(super) async fn opened(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
+    let ours = soon("a tunnel", from.transport.tunnel(to.id(), to.address())).await.unwrap();
+    (ours, to.tunnel().await)
+}
+
+/// Sends packets of these sizes through a tunnel at once, and checks that they arrive unchanged and in order.
+pub(super) async fn check_carries(from: &Tunnel, to: &Tunnel, sizes: &[usize]) {
+    let packets: Vec<Vec<u8>> = (1..).zip(sizes).map(|(n, size)| vec![n; *size]).collect();
+    let packets: Vec<&[u8]> = packets.iter().map(Vec::as_slice).collect();
+    let sent = from.send(&packets, &mut Vec::new()).await;
+    assert_eq!(sent, Sent { packets: sizes.len(), bytes: sizes.iter().sum(), ..Sent::default() });
+    let (mut all, mut more) = (Vec::new(), Vec::new());
+    while all.len() < packets.len() {
+        assert!(soon("packets", to.receive(&mut more)).await, "the tunnel ended");
+        all.append(&mut more);
+    }
+    assert!(all == packets, "other packets arrived");
 }
 
 pub(super) fn now() -> WallSeconds {
@@ -134,6 +155,14 @@ impl Host {
         let (transport, inbox) = Transport::bind(self.start_at(listen), &elsewhere).unwrap();
         (self.transport, self.inbox) = (transport, inbox);
         elsewhere.stop().await;
+    }
+
+    /// Returns this host's end of the tunnel that another one has just opened.
+    pub(super) async fn tunnel(&mut self) -> Tunnel {
+        match soon("a tunnel's other end", self.inbox.recv()).await {
+            Some(Incoming::Tunnel(tunnel)) => tunnel,
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Returns the next message with its sender. Ignores notifications about a removal.

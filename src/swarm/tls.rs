@@ -39,7 +39,11 @@ pub(super) const ALPN_JOIN: &[u8] = b"muster-join/1";
 /// From operators: the API, with one request per stream.
 pub(super) const ALPN_API: &[u8] = b"muster-api/1";
 /// Between members: container packets ([`super::tunnel`]).
-pub(super) const ALPN_TUNNEL: &[u8] = b"muster-tunnel/1";
+pub(super) const ALPN_TUNNEL: &[u8] = b"muster-tunnel/2";
+/// The same with older agents, which send the packets in QUIC datagrams.
+pub(super) const ALPN_DATAGRAMS: &[u8] = b"muster-tunnel/1";
+/// The protocols of a tunnel, in order of preference.
+const TUNNEL_PROTOCOLS: [&[u8]; 2] = [ALPN_TUNNEL, ALPN_DATAGRAMS];
 /// Server name used when joining, as the joining host cannot know the issuer's id.
 pub(super) const JOIN_NAME: &str = "join.muster";
 
@@ -64,7 +68,7 @@ pub(super) fn protocol(alpn: Option<&[u8]>, bearer: Option<Bearer>) -> Option<Pr
         (ALPN_MEMBER, Some(Bearer { id, standing: Standing::Member, .. })) => {
             Some(Protocol::Member(id))
         }
-        (ALPN_TUNNEL, Some(Bearer { id, standing: Standing::Member, .. })) => {
+        (ALPN_TUNNEL | ALPN_DATAGRAMS, Some(Bearer { id, standing: Standing::Member, .. })) => {
             Some(Protocol::Tunnel(id))
         }
         (ALPN_API, Some(bearer @ Bearer { standing: Standing::Operator { .. }, .. })) => {
@@ -73,6 +77,11 @@ pub(super) fn protocol(alpn: Option<&[u8]>, bearer: Option<Bearer>) -> Option<Pr
         // Members do not use the API this way, and operators are not hosts.
         (_, _) => None,
     }
+}
+
+/// Returns the protocol that was agreed in the handshake of a connection.
+pub(super) fn alpn_of(connection: &quinn::Connection) -> Option<Vec<u8>> {
+    connection.handshake_data()?.downcast::<quinn::crypto::rustls::HandshakeData>().ok()?.protocol
 }
 
 /// The certificates to present, which change on renewal.
@@ -132,7 +141,14 @@ pub(super) fn server(ground: &Ground) -> Result<rustls::ServerConfig, Error> {
 
 /// Returns the server configuration for tunnels.
 pub(super) fn tunnel_server(ground: &Ground) -> Result<rustls::ServerConfig, Error> {
-    server_of(ground, &[ALPN_TUNNEL])
+    server_of(ground, &TUNNEL_PROTOCOLS)
+}
+
+/// Returns the client configuration for tunnels.
+pub(super) fn tunnel_client(ground: &Ground) -> Result<rustls::ClientConfig, Error> {
+    let mut config = client(ground, ALPN_TUNNEL)?;
+    config.alpn_protocols = TUNNEL_PROTOCOLS.map(<[u8]>::to_vec).into();
+    Ok(config)
 }
 
 fn server_of(ground: &Ground, protocols: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {

@@ -26,9 +26,7 @@ use super::paths::{Paths, is_alias};
 use super::peer::{Outgoing, Peer};
 use super::stream::{RecvStream, SendStream};
 use super::thread::PacketThread;
-use super::tls::{
-    self, ALPN_MEMBER, ALPN_TUNNEL, Bearer, Certified, Ground, Members, Protocol, Trust,
-};
+use super::tls::{self, ALPN_MEMBER, Bearer, Certified, Ground, Members, Protocol, Trust};
 use super::tokens::Tokens;
 use super::tunnel;
 use muster_core::model::HostId;
@@ -200,7 +198,7 @@ impl Transport {
         let take_aliases = endpoint::server(server.clone(), true).map_err(unusable)?;
         let server = endpoint::server(server, false).map_err(unusable)?;
         let dial = tls::client(&ground, ALPN_MEMBER).map_err(unusable)?;
-        let dial_tunnel = tls::client(&ground, ALPN_TUNNEL).map_err(unusable)?;
+        let dial_tunnel = tls::tunnel_client(&ground).map_err(unusable)?;
         let take_tunnels = tls::tunnel_server(&ground).map_err(unusable)?;
         let dial = endpoint::client_config(dial).map_err(unusable)?;
         let dial_tunnel = endpoint::tunnel_client(dial_tunnel).map_err(unusable)?;
@@ -499,11 +497,7 @@ impl Shared {
             }
             Err(_) => return,
         };
-        let protocol = connection
-            .handshake_data()
-            .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok())
-            .and_then(|data| data.protocol);
-        match tls::protocol(protocol.as_deref(), bearer(&connection)) {
+        match tls::protocol(tls::alpn_of(&connection).as_deref(), bearer(&connection)) {
             Some(Protocol::Member(host)) if host != self.me => self.welcome(connection, host),
             Some(Protocol::Tunnel(host)) if host != self.me => {
                 self.welcome_tunnel(connection, host).await;

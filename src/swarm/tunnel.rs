@@ -1,46 +1,78 @@
-//! Container packets between two members. Each is sent in a QUIC datagram on a separate connection, so that it neither
-//! delays core messages nor waits behind image transfers.
+//! Container packets between two members. Each tunnel has its own QUIC connection, so that its packets neither delay
+//! core messages nor wait behind image transfers.
 //!
-//! These connections have no congestion control. The tunnelled traffic has its own (TCP does), and nested control loops
-//! slow each other down. WireGuard works the same way.
-//!
-//! Does not inspect packets or choose routes.
+//! [`sealed`] sends the packets beside that connection, encrypted by [`cipher`]. With older agents, [`datagrams`] sends
+//! them through it. Does not inspect packets or choose routes.
 
-use std::any::Any;
+mod cipher;
+mod datagrams;
+mod sealed;
+
+use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use quinn::congestion::{Controller, ControllerFactory};
-use quinn::{Connection, SendDatagramError};
+use quinn::Connection;
 
+use self::datagrams::Datagrams;
+pub(super) use self::datagrams::NoPace;
+use self::sealed::Sealed;
 use super::codes::SUPERFLUOUS;
 use super::endpoint;
+use super::paths::Paths;
+use super::tls::{self, ALPN_TUNNEL};
 use muster_core::model::HostId;
 
-/// Maximum number of unacknowledged bytes: 10 Gbit/s at 25 ms round-trip time. Above it, the peer is considered
-/// unreachable, and packets wait.
-const WINDOW: u64 = 32 * 1024 * 1024;
+/// Number of packets at which [`Tunnel::receive`] stops collecting more.
+const TOGETHER: usize = 128;
+
 /// Carries packets to another member. Cheap to clone. Stays open until [`Tunnel::close`].
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Tunnel {
-    pub(super) peer: HostId,
-    pub(super) connection: Connection,
+    peer: HostId,
+    connection: Connection,
+    carrier: Carrier,
 }
 
-/// Why a packet was not sent.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Unsent {
-    /// The send buffer is full.
-    Full(Bytes),
-    /// It is larger than [`Tunnel::packet_max`].
-    TooLarge,
-    /// The tunnel is closed.
-    Ended,
+/// How packets travel, as agreed in the handshake.
+#[derive(Clone)]
+enum Carrier {
+    Sealed(Arc<Sealed>),
+    Datagrams(Arc<Datagrams>),
+}
+
+/// What happened to the packets given to [`Tunnel::send`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Sent {
+    /// Packets sent. They may still get lost.
+    pub packets: usize,
+    /// Their bytes.
+    pub bytes: usize,
+    /// Packets dropped because the send buffer was full.
+    pub full: usize,
+    /// Packets dropped because they were larger than [`Tunnel::packet_max`].
+    pub too_large: usize,
+    /// Packets dropped because the tunnel is closed.
+    pub closed: usize,
+}
+
+impl fmt::Debug for Tunnel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tunnel").field("peer", &self.peer).finish_non_exhaustive()
+    }
 }
 
 impl Tunnel {
+    /// Makes a new connection a tunnel. Returns `None` if that fails; another connection will work.
+    pub(super) fn new(peer: HostId, connection: Connection, paths: &Arc<Paths>) -> Option<Self> {
+        let carrier = match tls::alpn_of(&connection).as_deref() {
+            Some(ALPN_TUNNEL) => Carrier::Sealed(Arc::new(Sealed::new(&connection, paths)?)),
+            _ => Carrier::Datagrams(Arc::default()),
+        };
+        Some(Self { peer, connection, carrier })
+    }
+
     /// Returns the id of the peer, as authenticated by its certificate.
     pub fn peer(&self) -> &HostId {
         &self.peer
@@ -57,41 +89,31 @@ impl Tunnel {
         self.connection.rtt()
     }
 
-    /// Returns the number of QUIC packets sent and lost.
+    /// Returns the number of QUIC packets sent and lost. With current agents, these are probes: a sample of the traffic.
     pub fn sent_and_lost(&self) -> (u64, u64) {
         let path = self.connection.stats().path;
         (path.sent_packets, path.lost_packets)
     }
 
-    /// Sends a packet, which may get lost. Never blocks.
-    ///
-    /// # Errors
-    ///
-    /// See [`Unsent`].
-    pub fn send(&self, packet: Bytes) -> Result<(), Unsent> {
-        if self.connection.datagram_send_buffer_space() < packet.len() {
-            return Err(Unsent::Full(packet));
+    /// Sends packets, and waits briefly if there is no space for them. `buffer` is scratch space, which callers reuse.
+    pub async fn send(&self, packets: &[&[u8]], buffer: &mut Vec<u8>) -> Sent {
+        if !self.is_open() {
+            return Sent { closed: packets.len(), ..Sent::default() };
         }
-        self.connection.send_datagram(packet).map_err(unsent)
+        match &self.carrier {
+            Carrier::Sealed(sealed) => sealed.send(&self.connection, packets, buffer).await,
+            Carrier::Datagrams(datagrams) => datagrams.send(&self.connection, packets).await,
+        }
     }
 
-    /// Waits for space in the send buffer, then sends a packet.
-    ///
-    /// # Errors
-    ///
-    /// See [`Unsent`]; never `Full`.
-    pub async fn send_when_room(&self, packet: Bytes) -> Result<(), Unsent> {
-        self.connection.send_datagram_wait(packet).await.map_err(unsent)
-    }
-
-    /// Waits for the next packet. Returns `None` when the tunnel is closed. Cancel-safe.
-    pub async fn receive(&self) -> Option<Bytes> {
-        self.connection.read_datagram().await.ok()
-    }
-
-    /// Returns the next packet if one has already arrived.
-    pub fn receive_now(&self) -> Option<Bytes> {
-        self.connection.read_datagram().now_or_never()?.ok()
+    /// Waits for packets, and replaces the content of `packets` with them. Returns false when the tunnel is closed.
+    /// Cancel-safe.
+    pub async fn receive(&self, packets: &mut Vec<Bytes>) -> bool {
+        packets.clear();
+        match &self.carrier {
+            Carrier::Sealed(sealed) => sealed.receive(&self.connection, packets).await,
+            Carrier::Datagrams(_) => datagrams::receive(&self.connection, packets).await,
+        }
     }
 
     /// Returns true if the tunnel is open.
@@ -107,47 +129,6 @@ impl Tunnel {
     /// Closes the tunnel as a duplicate.
     pub fn close(&self) {
         self.connection.close(SUPERFLUOUS, b"there is a better tunnel");
-    }
-}
-
-fn unsent(error: SendDatagramError) -> Unsent {
-    match error {
-        SendDatagramError::TooLarge => Unsent::TooLarge,
-        SendDatagramError::UnsupportedByPeer
-        | SendDatagramError::Disabled
-        | SendDatagramError::ConnectionLost(_) => Unsent::Ended,
-    }
-}
-
-/// Disables congestion control: allows up to [`WINDOW`] unacknowledged bytes at any rate.
-#[derive(Debug, Clone)]
-pub(super) struct NoPace;
-
-impl ControllerFactory for NoPace {
-    fn build(self: Arc<Self>, _: Instant, _: u16) -> Box<dyn Controller> {
-        Box::new(Self)
-    }
-}
-
-impl Controller for NoPace {
-    fn on_congestion_event(&mut self, _: Instant, _: Instant, _: bool, _: u64) {}
-
-    fn on_mtu_update(&mut self, _: u16) {}
-
-    fn window(&self) -> u64 {
-        WINDOW
-    }
-
-    fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(self.clone())
-    }
-
-    fn initial_window(&self) -> u64 {
-        WINDOW
-    }
-
-    fn into_any(self: Box<Self>) -> Box<dyn Any> {
-        self
     }
 }
 

@@ -32,19 +32,28 @@ impl Transport {
     ///
     /// `Unreachable` after four seconds; `Refused` if one side rejects the other.
     pub async fn tunnel(&self, to: &HostId, address: SocketAddr) -> Result<Tunnel, TransportError> {
-        let shared = &self.shared;
-        let config = |at| endpoint::tunnel_to(&shared.dial_tunnel, shared.tunnel_path(at));
-        let connected = shared.connect(to, address, config).await;
+        self.shared.open_tunnel(&self.shared.dial_tunnel, to, address).await
+    }
+}
+
+impl Shared {
+    /// Opens a tunnel with the protocols that `client` offers.
+    pub(super) async fn open_tunnel(
+        &self,
+        client: &quinn::ClientConfig,
+        to: &HostId,
+        address: SocketAddr,
+    ) -> Result<Tunnel, TransportError> {
+        let config = |at| endpoint::tunnel_to(client, self.tunnel_path(at));
+        let connected = self.connect(to, address, config).await;
         let connection = connected.map_err(|error| match refuses(&error) {
             true => TransportError::Refused { address, cause: error.into() },
             false => TransportError::Unreachable { address },
         })?;
         let refused = || TransportError::Refused { address, cause: "too many tunnels".into() };
-        shared.take_tunnel(connection, to.clone()).ok_or_else(refused)
+        self.take_tunnel(connection, to.clone()).ok_or_else(refused)
     }
-}
 
-impl Shared {
     /// Registers a tunnel, unless the member was removed or has too many.
     fn take_tunnel(&self, connection: Connection, peer: HostId) -> Option<Tunnel> {
         if !self.tunnels.take(&peer, &connection, TUNNELS_MAX, TUNNELS_OF_ONE_MAX) {
@@ -56,7 +65,11 @@ impl Shared {
             connection.close(REFUSED, b"removed from the cluster");
             return None;
         }
-        Some(Tunnel { peer, connection })
+        let tunnel = Tunnel::new(peer, connection.clone(), &self.paths);
+        if tunnel.is_none() {
+            connection.close(BUSY, b"the session is in use");
+        }
+        tunnel
     }
 
     /// Sends an empty packet through the tunnels to a member whose agent may have restarted. The new agent then resets

@@ -86,7 +86,7 @@ pub struct NextHop {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Overlay {
-    /// Encrypted, in QUIC datagrams between the agents. Works over any network.
+    /// Encrypted, in tunnels between the agents. Works over any network.
     Quic,
     /// Unencrypted, with kernel routes. Only works within a single layer-2 network.
     // The only one that existed before the setting was introduced.

@@ -3,21 +3,21 @@
 //! Nearly all packets travel between the subnets of two hosts. Only packets of clients outside the cluster require a
 //! lookup in [`Clients`].
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::IpAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use ipnet::Ipv4Net;
 use tokio::sync::Mutex;
 use tun_rs::{AsyncDevice, GROTable, VIRTIO_NET_HDR_LEN};
 
-use super::clients::Clients;
+use super::clients::{Clients, Origin};
+use super::merge::Merged;
 use super::peers::{Peer, Peers, count};
 use super::table::{Outside, admits, ends, is_client, outside, place};
-use muster_swarm::{Tunnel, Unsent};
+use muster_swarm::{Sent, Tunnel};
 
 /// Largest segment that the kernel passes at once (with GSO), including its header.
 const WHOLE: usize = VIRTIO_NET_HDR_LEN + 65_535;
@@ -25,11 +25,8 @@ const WHOLE: usize = VIRTIO_NET_HDR_LEN + 65_535;
 const PIECES: usize = 256;
 /// Buffer size for one packet. The device's MTU is lower, as it depends on the tunnels.
 const PIECE: usize = 6656;
-/// Maximum number of received packets that are passed to the kernel together, merged with GRO where possible.
+/// Number of packets that are handled together, in each direction.
 const TOGETHER: usize = 128;
-/// Maximum time a packet waits for space in a tunnel. While the device is not read, the kernel holds back senders,
-/// which is better than dropping packets, but one host must not delay packets for all others.
-const PATIENCE: Duration = Duration::from_millis(2);
 
 /// Connections of clients outside the cluster, for both directions.
 #[derive(Debug, Clone)]
@@ -57,26 +54,35 @@ impl Gateway {
         }
     }
 
-    /// Sends a container's replies to a client back through the host that the client connected to.
-    async fn reply<'p>(
-        &self,
-        peers: &Peers,
-        client: IpAddr,
-        mut packets: impl Iterator<Item = &'p [u8]>,
-    ) {
-        let Some(first) = packets.next().filter(|_| is_client(self.pool, client)) else { return };
-        if let Some(origin) = self.with_clients(|clients| clients.origin(first)) {
-            let Some(peer) = peers.table().get(origin.host).cloned() else { return };
-            let Some(tunnel) = peer.tunnel() else { return count(&peer.counters.no_tunnel, 1) };
-            for packet in std::iter::once(first).chain(packets) {
-                send(&peer, &tunnel, origin.restore(packet)).await;
-            }
-        } else if self.with_clients(|clients| clients.may_broadcast(Instant::now())) {
-            // The agent has restarted and lost the entry. One packet is enough: the client's response reveals the host.
-            for peer in peers.table().iter().filter(|peer| peer.keeps_clients()) {
-                if let Some(tunnel) = peer.tunnel() {
-                    send(peer, &tunnel, Bytes::copy_from_slice(first)).await;
-                }
+    /// Sends a container's replies to a client back through the hosts that the client connected to.
+    async fn reply(&self, peers: &Peers, client: IpAddr, packets: &[&[u8]], buffer: &mut Vec<u8>) {
+        if !is_client(self.pool, client) {
+            return;
+        }
+        let routed: Vec<(Option<Origin>, &[u8])> = self.with_clients(|clients| {
+            packets.iter().map(|packet| (clients.origin(packet), *packet)).collect()
+        });
+        for same in routed.chunk_by(|a, b| a.0 == b.0) {
+            let (Some(origin), _) = same[0] else {
+                self.broadcast(peers, same[0].1, buffer).await;
+                continue;
+            };
+            let Some(peer) = peers.table().get(origin.host).cloned() else { continue };
+            let restored: Vec<Bytes> =
+                same.iter().map(|(_, reply)| origin.restore(reply)).collect();
+            let restored: Vec<&[u8]> = restored.iter().map(Bytes::as_ref).collect();
+            send(&peer, &restored, buffer).await;
+        }
+    }
+
+    /// Sends a reply to all hosts, because the agent has restarted and lost its entry. One packet is enough: the client's
+    /// response reveals the host.
+    async fn broadcast(&self, peers: &Peers, reply: &[u8], buffer: &mut Vec<u8>) {
+        if self.with_clients(|clients| clients.may_broadcast(Instant::now())) {
+            let table = peers.table();
+            for peer in table.iter().filter(|peer| peer.keeps_clients() && peer.tunnel().is_some())
+            {
+                send(peer, &[reply], buffer).await;
             }
         }
     }
@@ -90,34 +96,58 @@ pub(super) async fn outwards(
 ) -> io::Error {
     let mut whole = vec![0; WHOLE];
     // The kernel only allocates memory for the part that is used.
-    let mut pieces: Vec<Vec<u8>> = std::iter::repeat_with(|| vec![0; PIECE]).take(PIECES).collect();
-    let mut sizes = vec![0; PIECES];
+    let mut space = vec![0; (TOGETHER + PIECES) * PIECE];
+    let mut pieces: Vec<&mut [u8]> = space.chunks_mut(PIECE).collect();
+    let mut buffer = Vec::new();
+    let mut sizes = vec![0; pieces.len()];
     loop {
-        let read = device.recv_multiple(&mut whole, &mut pieces, &mut sizes, 0).await;
-        let n = match read {
+        let n = match read(&device, &mut whole, &mut pieces, &mut sizes).await {
             Ok(n) => n,
-            // The device is gone or invalid. Other errors concern a single packet.
-            Err(error) if is_fatal(&error) => return error,
-            Err(error) => {
-                tracing::debug!(%error, "cannot read a packet from the kernel");
-                continue;
-            }
+            Err(error) => return error,
         };
         let packets = pieces.iter().zip(&sizes).take(n).map(|(piece, size)| &piece[..*size]);
-        // The packets of one read were segmented from one, so all have the same destination.
-        let Some((_, to)) = packets.clone().next().and_then(ends) else { continue };
-        let Some(peer) = place(to).and_then(|place| peers.find(place)) else {
-            gateway.reply(&peers, to, packets).await;
-            continue;
-        };
-        let Some(tunnel) = peer.tunnel() else {
-            count(&peer.counters.no_tunnel, n);
-            continue;
-        };
-        for packet in packets {
-            send(&peer, &tunnel, Bytes::copy_from_slice(packet)).await;
+        let packets: Vec<&[u8]> = packets.collect();
+        let destination = |packet: &[u8]| ends(packet).map(|(_, to)| to);
+        for packets in packets.chunk_by(|a, b| destination(a) == destination(b)) {
+            let Some(to) = destination(packets[0]) else { continue };
+            match place(to).and_then(|place| peers.find(place)) {
+                Some(peer) => send(&peer, packets, &mut buffer).await,
+                None => gateway.reply(&peers, to, packets, &mut buffer).await,
+            }
+        }
+        // A container that floods the device must not keep this thread from reading the socket.
+        if n >= TOGETHER {
+            tokio::task::yield_now().await;
         }
     }
+}
+
+/// Waits for packets, and adds those that are queued behind them, so that they share system calls. Returns their number.
+///
+/// # Errors
+///
+/// If the device is gone or invalid.
+async fn read(
+    device: &AsyncDevice,
+    whole: &mut [u8],
+    pieces: &mut [&mut [u8]],
+    sizes: &mut [usize],
+) -> io::Result<usize> {
+    let mut n = 0;
+    while n < TOGETHER {
+        let (pieces, sizes) = (&mut pieces[n..], &mut sizes[n..]);
+        let read = match n {
+            0 => device.recv_multiple(whole, pieces, sizes, 0).await,
+            _ => device.try_recv_multiple(whole, pieces, sizes, 0),
+        };
+        match read {
+            Ok(more) => n += more,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+            Err(error) if is_fatal(&error) => return Err(error),
+            Err(error) => tracing::debug!(%error, "cannot read a packet from the kernel"),
+        }
+    }
+    Ok(n)
 }
 
 fn is_fatal(error: &io::Error) -> bool {
@@ -125,27 +155,15 @@ fn is_fatal(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(9 | 77 | 5))
 }
 
-async fn send(peer: &Peer, tunnel: &Tunnel, packet: Bytes) {
+async fn send(peer: &Peer, packets: &[&[u8]], buffer: &mut Vec<u8>) {
+    let Some(tunnel) = peer.tunnel() else { return count(&peer.counters.no_tunnel, packets.len()) };
+    let Sent { packets, bytes, full, too_large, closed } = tunnel.send(packets, buffer).await;
     let counters = &peer.counters;
-    let length = packet.len();
-    let sent = match tunnel.send(packet) {
-        Err(Unsent::Full(packet)) if !peer.stuck.load(Ordering::Relaxed) => {
-            let sent = tokio::time::timeout(PATIENCE, tunnel.send_when_room(packet)).await;
-            sent.unwrap_or_else(|_| Err(Unsent::Full(Bytes::new())))
-        }
-        sent => sent,
-    };
-    let stuck = matches!(sent, Err(Unsent::Full(_)));
-    peer.stuck.store(stuck, Ordering::Relaxed);
-    match sent {
-        Ok(()) => {
-            count(&counters.sent, 1);
-            count(&counters.sent_bytes, length);
-        }
-        Err(Unsent::Full(_)) => count(&counters.full, 1),
-        Err(Unsent::TooLarge) => count(&counters.too_large, 1),
-        Err(Unsent::Ended) => count(&counters.no_tunnel, 1),
-    }
+    count(&counters.sent, packets);
+    count(&counters.sent_bytes, bytes);
+    count(&counters.full, full);
+    count(&counters.too_large, too_large);
+    count(&counters.no_tunnel, closed);
 }
 
 /// Passes packets to the kernel. Shared by all tunnels, because it needs a large buffer to merge packets.
@@ -157,26 +175,51 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(device: Arc<AsyncDevice>) -> Self {
-        // The first of several packets is extended with the others, which requires preallocated space. The kernel only
-        // allocates memory for the part that is used.
-        let room = || Vec::with_capacity(WHOLE + VIRTIO_NET_HDR_LEN);
-        let rooms = std::iter::repeat_with(room).take(TOGETHER).collect();
-        Self { device, table: GROTable::default(), rooms }
+        Self { device, table: GROTable::default(), rooms: Vec::new() }
     }
 
-    /// Passes at most [`TOGETHER`] packets to the kernel.
+    /// Passes packets to the kernel in order, merged where possible.
     async fn write(&mut self, packets: &[Bytes]) {
-        for (room, packet) in self.rooms.iter_mut().zip(packets) {
+        let (mut written, mut at) = (0, 0);
+        while at < packets.len() {
+            let Some(merged) = Merged::of(&packets[at..]) else {
+                at += 1;
+                continue;
+            };
+            self.write_others(&packets[written..at]).await;
+            let parts: Vec<IoSlice<'_>> = merged.parts().map(IoSlice::new).collect();
+            log_rejection(self.device.send_vectored(&parts).await);
+            at += merged.len();
+            written = at;
+        }
+        self.write_others(&packets[written..]).await;
+    }
+
+    /// Writes packets that [`Merged`] does not handle.
+    async fn write_others(&mut self, packets: &[Bytes]) {
+        if let [packet] = packets {
+            let parts = [IoSlice::new(&[0; VIRTIO_NET_HDR_LEN]), IoSlice::new(packet)];
+            return log_rejection(self.device.send_vectored(&parts).await);
+        }
+        if self.rooms.len() < packets.len() {
+            // The first of several packets is extended with the others, which requires preallocated space. The kernel
+            // only allocates memory for the part that is used.
+            let room = || Vec::with_capacity(WHOLE + VIRTIO_NET_HDR_LEN);
+            self.rooms.resize_with(packets.len(), room);
+        }
+        let filled = &mut self.rooms[..packets.len()];
+        for (room, packet) in filled.iter_mut().zip(packets) {
             room.clear();
             room.resize(VIRTIO_NET_HDR_LEN, 0);
             room.extend_from_slice(packet);
         }
-        let n = packets.len().min(self.rooms.len());
-        let filled = &mut self.rooms[..n];
-        let sent = self.device.send_multiple(&mut self.table, filled, VIRTIO_NET_HDR_LEN).await;
-        if let Err(error) = sent {
-            tracing::debug!(%error, "the kernel rejected a packet");
-        }
+        log_rejection(self.device.send_multiple(&mut self.table, filled, VIRTIO_NET_HDR_LEN).await);
+    }
+}
+
+fn log_rejection(written: io::Result<usize>) {
+    if let Err(error) = written {
+        tracing::debug!(%error, "the kernel rejected a packet");
     }
 }
 
@@ -198,28 +241,21 @@ pub(super) async fn inwards(
     writer: Arc<Mutex<Writer>>,
 ) {
     let _closes = Closes(tunnel.clone());
-    let mut packets = Vec::with_capacity(TOGETHER);
-    while let Some(first) = tunnel.receive().await {
-        packets.clear();
-        let mut next = Some(first);
-        while let Some(packet) = next {
-            // An empty packet only tests the tunnel.
-            let is_test = packet.is_empty();
-            let admitted = match admits(peer.subnet, ours, &packet) {
+    let (mut received, mut admitted) = (Vec::new(), Vec::new());
+    while tunnel.receive(&mut received).await {
+        let n = received.len();
+        admitted.extend(received.drain(..).filter_map(|packet| {
+            match admits(peer.subnet, ours, &packet) {
                 true => Some(packet),
                 false => gateway.admit(peer.subnet, ours, packet),
-            };
-            match admitted {
-                Some(packet) => {
-                    count(&peer.counters.received, 1);
-                    count(&peer.counters.received_bytes, packet.len());
-                    packets.push(packet);
-                }
-                None if is_test => {}
-                None => count(&peer.counters.foreign, 1),
             }
-            next = if packets.len() < TOGETHER { tunnel.receive_now() } else { None };
+        }));
+        count(&peer.counters.received, admitted.len());
+        count(&peer.counters.received_bytes, admitted.iter().map(Bytes::len).sum());
+        count(&peer.counters.foreign, n - admitted.len());
+        for together in admitted.chunks(TOGETHER) {
+            writer.lock().await.write(together).await;
         }
-        writer.lock().await.write(&packets).await;
+        admitted.clear();
     }
 }

@@ -7,6 +7,7 @@ use ipnet::Ipv4Net;
 use tun_rs::{VIRTIO_NET_HDR_LEN, handle_gro};
 
 use super::clients::Clients;
+use super::merge::Merged;
 use super::table::{Outside, admits, ends, is_in, outside};
 
 /// A fuzz target.
@@ -43,6 +44,7 @@ pub fn packets_target(bytes: &[u8]) {
             assert_eq!(origin.restore(packet).len(), packet.len());
         }
     }
+    check_merged(&packets);
     let before: usize = packets.iter().map(|packet| packet.len() - VIRTIO_NET_HDR_LEN).sum();
     let mut to_write = Vec::new();
     let (mut tcp, mut udp) = (Default::default(), Default::default());
@@ -54,5 +56,18 @@ pub fn packets_target(bytes: &[u8]) {
         to_write.sort_unstable();
         to_write.dedup();
         assert!(to_write.len() <= packets.len());
+    }
+}
+
+/// Merged TCP segments keep the addresses that were accepted, and gain no bytes.
+fn check_merged(rooms: &[Vec<u8>]) {
+    let packet = |room: &Vec<u8>| Bytes::copy_from_slice(&room[VIRTIO_NET_HDR_LEN..]);
+    let packets: Vec<Bytes> = rooms.iter().map(packet).collect();
+    for at in 0..packets.len() {
+        let Some(merged) = Merged::of(&packets[at..]) else { continue };
+        let whole = merged.parts().collect::<Vec<_>>().concat();
+        let (whole, segments) = (&whole[VIRTIO_NET_HDR_LEN..], &packets[at..at + merged.len()]);
+        assert!(segments.iter().all(|segment| ends(segment) == ends(whole)));
+        assert!(whole.len() <= segments.iter().map(Bytes::len).sum(), "merging added bytes");
     }
 }

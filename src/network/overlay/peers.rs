@@ -112,8 +112,6 @@ pub(super) struct Peer {
     address: Mutex<SocketAddr>,
     keeps_clients: AtomicBool,
     ways: RwLock<Ways>,
-    /// A packet timed out waiting for space. Until there is space again, packets are dropped without waiting.
-    pub(super) stuck: AtomicBool,
     /// A connection attempt is in progress.
     pub(super) dialling: AtomicBool,
     pub(super) counters: Counters,
@@ -127,7 +125,6 @@ impl Peer {
             address: Mutex::new(address),
             keeps_clients: AtomicBool::new(false),
             ways: RwLock::new(Ways { tunnels: Vec::new(), last: Instant::now() }),
-            stuck: AtomicBool::new(false),
             dialling: AtomicBool::new(false),
             counters: Counters::default(),
         })

@@ -1,5 +1,5 @@
-//! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, and relays packets for
-//! other members. [`Table`] makes the decisions.
+//! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, relays packets for
+//! other members, and takes out those of containers. [`Table`] makes the decisions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -15,14 +15,17 @@ use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::sync::{Notify, watch};
 
 use super::peer::Way;
+use super::sessions::Sessions;
 use super::table::{Hop, Outbox, Path, Table, index_of};
-use super::wire::{self, HEADER, Kind, OwnKey};
+use super::wire::{self, HEADER, Kind, OwnKey, Session, Tag};
 use crate::random::random_bytes;
 use muster_core::model::{Contact, HostId};
 
 /// Tick intervals: short during path checks and searches, long when idle.
 const TICK_BUSY: Duration = Duration::from_millis(50);
 const TICK_IDLE: Duration = Duration::from_millis(250);
+/// Maximum number of bytes that the kernel accepts at once, even with GSO.
+const SEND_MAX: usize = 65_507;
 
 /// The paths to the other members.
 pub struct Paths {
@@ -32,6 +35,7 @@ pub struct Paths {
     table: Mutex<Table>,
     changes: watch::Sender<u64>,
     wake: Notify,
+    sessions: Sessions,
     /// Packets that arrived in one buffer with those of another sender. Emptied before the socket is read again.
     backlog: Mutex<VecDeque<(RecvMeta, Vec<u8>)>>,
 }
@@ -55,6 +59,13 @@ pub(crate) fn is_alias(address: SocketAddr) -> bool {
     index_of(canonical(address)).is_some()
 }
 
+/// Returns the header of a packet, and its session if it is a container packet for this host.
+fn classify(packet: &[u8]) -> (Option<(Kind, Tag)>, Option<Session>) {
+    let header = wire::parse(packet);
+    let is_relayed = matches!(header, Some((Kind::Forwarded, _)));
+    (header, wire::session(if is_relayed { &packet[HEADER..] } else { packet }))
+}
+
 impl Paths {
     /// Wraps a socket. `secret` is this host's private key for probes.
     pub(crate) fn new(
@@ -69,6 +80,7 @@ impl Paths {
             table: Mutex::new(table),
             changes: watch::channel(0).0,
             wake: Notify::new(),
+            sessions: Sessions::default(),
             backlog: Mutex::default(),
         })
     }
@@ -148,6 +160,16 @@ impl Paths {
         self.next_hop(address).map_or(address, |(hop, _)| hop)
     }
 
+    /// Returns the queues for received container packets.
+    pub(crate) fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// Returns how many packets of `size` bytes can be sent at once, on any path.
+    pub(crate) fn segments_max(&self, size: usize) -> usize {
+        self.socket.max_transmit_segments().min(SEND_MAX / (size + HEADER)).max(1)
+    }
+
     /// Sends probes until dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut poller = Arc::clone(&self.socket).create_io_poller();
@@ -223,25 +245,35 @@ impl Paths {
         }
         let (mut out, mut start) = (Outbox::new(), 0);
         while start < received.len {
-            let header = wire::parse(&buffer[start..received.len.min(start + stride)]);
+            let class = classify(&buffer[start..received.len.min(start + stride)]);
             let same = buffer[start..received.len].chunks(stride);
-            let length: usize =
-                same.take_while(|p| wire::parse(p) == header).map(<[u8]>::len).sum();
+            let length: usize = same.take_while(|p| classify(p) == class).map(<[u8]>::len).sum();
             let run = start..start + length;
             start = run.end;
-            match header {
-                None => {
+            match class {
+                (None, Some(session)) => {
+                    self.with(|table| table.incoming(from));
+                    self.sessions.deliver(session, &buffer[run], stride, 0);
+                }
+                (Some((_, source)), Some(session)) => {
+                    let (now, first) = (Instant::now(), &buffer[run.start + HEADER..run.end]);
+                    self.with(|table| table.forwarded(now, (from, source), first, &mut out));
+                    self.sessions.deliver(session, &buffer[run], stride, HEADER);
+                }
+                (None, None) => {
                     let addr = self.native(self.with(|table| table.incoming(from)));
                     self.keep(buffer, meta, RecvMeta { addr, len: length, ..received }, run.start);
                 }
-                Some((Kind::Probe, _)) => {
+                (Some((Kind::Probe, _)), None) => {
                     let path = (Way::Direct(from), received.dst_ip);
                     for packet in buffer[run].chunks(stride) {
                         self.with(|table| table.probe(Instant::now(), path, packet, &mut out));
                     }
                 }
-                Some((Kind::Forward, target)) => self.relay(&mut buffer[run], stride, from, target),
-                Some((Kind::Forwarded, source)) => {
+                (Some((Kind::Forward, target)), None) => {
+                    self.relay(&mut buffer[run], stride, from, target)
+                }
+                (Some((Kind::Forwarded, source)), None) => {
                     for at in run.clone().step_by(stride) {
                         let inner = at + HEADER..run.end.min(at + stride);
                         let (len, packet) = (inner.len(), &buffer[inner]);
@@ -277,7 +309,7 @@ impl Paths {
     }
 
     /// Relays packets of `stride` bytes each. Drops them if the send buffer is full.
-    fn relay(&self, packets: &mut [u8], stride: usize, from: SocketAddr, target: wire::Tag) {
+    fn relay(&self, packets: &mut [u8], stride: usize, from: SocketAddr, target: Tag) {
         let found = self.with(|table| table.forward(Instant::now(), from, target));
         let Some((hop, sender)) = found else { return };
         for packet in packets.chunks_mut(stride) {

@@ -11,7 +11,7 @@ use super::peer::Way;
 use super::table::{Hop, Outbox, Route, Table, index_of};
 use super::wire::{self, HEADER, Kind, OwnKey};
 use crate::incoming::Incoming;
-use crate::testing::{Host, founder, member, soon};
+use crate::testing::{Host, check_carries, founder, member, opened, soon};
 use muster_core::model::{Contact, HostId};
 
 const STEP: Duration = Duration::from_millis(10);
@@ -303,6 +303,23 @@ async fn a_stream_starts_through_a_relay_and_continues_on_the_direct_path() {
         soon("the data", both).await.unwrap();
         assert!(received == sent);
     }
+}
+
+#[tokio::test]
+async fn a_tunnel_starts_through_a_relay_and_continues_on_the_direct_path() {
+    let mut relay = founder();
+    let (a, mut b) = (member(&relay), member(&relay));
+    introduce(&[&relay, &a, &b], |_, of| of == 0);
+    await_route(&a, &b, Route::Relayed(relay.id().clone())).await;
+    await_route(&b, &a, Route::Relayed(relay.id().clone())).await;
+    let (at_a, at_b) = opened(&a, &mut b).await;
+    check_carries(&at_a, &at_b, &[1100; 70]).await;
+    check_carries(&at_b, &at_a, &[1100, 1100, 40, 40]).await;
+    introduce(&[&relay, &a, &b], |_, _| true);
+    await_route(&a, &b, Route::Direct(b.address())).await;
+    await_route(&b, &a, Route::Direct(a.address())).await;
+    relay.stop().await;
+    check_carries(&at_a, &at_b, &[1100; 70]).await;
 }
 
 #[tokio::test]

@@ -2,6 +2,9 @@
 //!
 //! Each starts like a long QUIC header with an unassigned version, so it cannot be mistaken for QUIC: one byte for its
 //! kind, [`MAGIC`], and the [`Tag`] of a host. Probes end with a MAC that only the two hosts can compute.
+//!
+//! Container packets need their header for other things: one byte each for [`DATA`], four for the [`Session`], and seven
+//! for the packet number.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -15,6 +18,35 @@ const MAGIC: [u8; 4] = *b"mstP";
 pub(crate) const HEADER: usize = 1 + MAGIC.len() + 8;
 /// Length of the truncated HMAC-SHA-256 in bytes.
 const MAC: usize = 16;
+
+/// First bytes of a container packet. No version of QUIC starts with the second one.
+const DATA: [u8; 2] = [0xc4, b'd'];
+
+/// Identifies one direction of a tunnel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Session(pub(crate) u32);
+
+/// Returns the header of a container packet. `number` must fit into 56 bits.
+pub(crate) fn data_header(session: Session, number: u64) -> [u8; HEADER] {
+    let mut header = [0; HEADER];
+    header[..2].copy_from_slice(&DATA);
+    header[2..6].copy_from_slice(&session.0.to_be_bytes());
+    header[6..].copy_from_slice(&number.to_be_bytes()[1..]);
+    header
+}
+
+/// Returns the session of a container packet, or `None` for any other packet.
+pub(super) fn session(packet: &[u8]) -> Option<Session> {
+    let session = packet.strip_prefix(&DATA)?.first_chunk()?;
+    Some(Session(u32::from_be_bytes(*session)))
+}
+
+/// Returns the number in the header of a container packet.
+pub(crate) fn packet_number(packet: &[u8]) -> Option<u64> {
+    let mut number = [0; 8];
+    number[1..].copy_from_slice(packet.get(6..HEADER)?);
+    Some(u64::from_be_bytes(number))
+}
 
 /// Short form of a host id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -171,5 +203,15 @@ mod tests {
         let long = [0xc1, 0, 0, 0, 1, 8, 1, 2, 3, 4, 5, 6, 7, 8];
         let short = [0x41, b'm', b's', b't', b'P', 1, 2, 3, 4, 5, 6, 7, 8];
         assert_eq!((parse(&long), parse(&short), parse(&[])), (None, None, None));
+        assert_eq!((session(&long), session(&short), session(&[])), (None, None, None));
+    }
+
+    #[test]
+    fn a_container_packet_has_its_session_and_number_and_is_no_probe() {
+        let header = data_header(Session(0x0102_0304), 0x05_0607_0809_0a0b);
+        assert_eq!(header, [0xc4, b'd', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
+        assert_eq!(session(&header), Some(Session(0x0102_0304)));
+        assert_eq!(packet_number(&header), Some(0x05_0607_0809_0a0b));
+        assert_eq!(parse(&header), None);
     }
 }
