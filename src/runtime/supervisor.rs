@@ -1,11 +1,15 @@
 //! The only place that spawns tasks. Each has a name and a tracing span, and is cancelled when the agent stops.
 
 use std::future::Future;
+use std::pin::Pin;
 
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
+
+/// A task whose type is erased, so that the runtime's code is compiled once and not for each task.
+type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Spawns named tasks and waits for them on shutdown.
 #[derive(Debug, Clone, Default)]
@@ -55,6 +59,7 @@ impl Supervisor {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        let task: Task<F::Output> = Box::pin(task);
         // No parent span: a task can outlive the one that spawned it, and log lines would name both.
         self.tasks.spawn(task.instrument(tracing::info_span!(parent: None, "task", name)))
     }
@@ -64,6 +69,10 @@ impl Supervisor {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_erased_until_stop(name, Box::pin(task));
+    }
+
+    fn spawn_erased_until_stop(&self, name: &'static str, task: Task<()>) {
         let stop = self.stop.clone();
         self.spawn(name, async move {
             tokio::select! {
