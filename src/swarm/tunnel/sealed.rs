@@ -24,8 +24,6 @@ const LABEL: &[u8] = b"EXPORTER-muster-tunnel";
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 /// Packets up to this size fit through every path that QUIC works on.
 const ALWAYS_FITS: usize = 1200 - OVERHEAD;
-/// Content of a small probe. It must not fit into the same QUIC packet as a large one.
-const SMALL_PROBE: [u8; 32] = [0; 32];
 
 /// Both directions of a tunnel.
 pub(super) struct Sealed {
@@ -137,18 +135,15 @@ impl Sealed {
         }
     }
 
-    /// Sends probes if they are due. A large one is followed by a small one: if only that arrives, QUIC blames the size.
+    /// Sends a probe if one is due: a large one after large packets, or else an empty one. It goes alone, because QUIC
+    /// only blames the size for a loss if no small packet is lost with it.
     fn probe(&self, connection: &Connection, large: Option<usize>) {
         let now = Instant::now();
         let next = &mut self.outgoing().next_probes[usize::from(large.is_some())];
-        if now < *next {
-            return;
-        }
-        *next = now + PROBE_EVERY;
-        let large = large.map(|size| Bytes::from(vec![0; size]));
-        for probe in large.into_iter().chain([Bytes::from_static(&SMALL_PROBE)]) {
+        if now >= *next {
+            *next = now + PROBE_EVERY;
             // The tunnel may have closed, or its MTU may have changed.
-            let _ = connection.send_datagram(probe);
+            let _ = connection.send_datagram(vec![0; large.unwrap_or_default()].into());
         }
     }
 
