@@ -75,6 +75,11 @@ table inet router {
   chain requested_forward {}
   chain requested_in {}
   chain requested_out {}
+  # Neighbours still have a former address in their ARP caches, but it must not work any more.
+  chain arriving {
+    type filter hook prerouting priority -300
+    iifname "wan" fib daddr type != local drop
+  }
   chain nat_in {
     type nat hook prerouting priority -100
     jump requested_in
