@@ -76,7 +76,8 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     };
     let settled = course == Course::Settled;
     let started = started(&view, revision, plan);
-    let watched = watched(&view, revision, plan).into_iter().flatten().collect();
+    let watched = if settled { None } else { watched(&view, revision, plan) };
+    let watched = watched.into_iter().flatten().collect();
     let failed = failed(&view, revision, plan);
     let warnings = plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default();
     Ok(AppDetail {

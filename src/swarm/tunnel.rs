@@ -6,6 +6,7 @@
 
 mod cipher;
 mod datagrams;
+mod no_pace;
 mod sealed;
 
 use std::fmt;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use quinn::Connection;
 
 use self::datagrams::Datagrams;
-pub(super) use self::datagrams::NoPace;
+pub(super) use self::no_pace::NoPace;
 use self::sealed::Sealed;
 use super::codes::SUPERFLUOUS;
 use super::endpoint;

@@ -199,7 +199,7 @@ pub fn ready<'v>(
     network: &'v NetworkName,
 ) -> impl Iterator<Item = (&'v Assignment, Ipv4Addr)> {
     let mine = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
-    let mine = mine.filter(move |a| view.serves(a) && !view.is_superseded(a));
+    let mine = mine.filter(move |a| view.takes_connections(a));
     mine.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
 }
 

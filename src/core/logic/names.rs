@@ -328,8 +328,7 @@ fn running<'v>(
         let status = view.status(assignment).filter(|status| status.phase == Phase::Running);
         let address = status.and_then(|status| status.addresses.get(network));
         let Some(address) = address else { continue };
-        let serves = view.serves(assignment) && !view.is_superseded(assignment);
-        let copy = (serves, *address, &assignment.host);
+        let copy = (view.takes_connections(assignment), *address, &assignment.host);
         let known = found.entry(&assignment.replica).or_insert(copy);
         *known = (*known).max(copy);
     }

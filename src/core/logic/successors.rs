@@ -19,8 +19,13 @@ impl ClusterView<'_> {
             && status.is_some_and(|one| one.health == Health::Healthy || has_ports() == Some(true))
     }
 
+    /// Returns true if new connections may go to a replica.
+    pub(super) fn takes_connections(&self, assignment: &Assignment) -> bool {
+        self.serves(assignment) && !self.is_superseded(assignment)
+    }
+
     /// Returns true if an old replica only remains as a fallback: its updated successor serves, and is reachable.
-    pub fn is_superseded(&self, old: &Assignment) -> bool {
+    fn is_superseded(&self, old: &Assignment) -> bool {
         let takes_over = |new: &Assignment| {
             new.generation > old.generation
                 && new.spec_hash != old.spec_hash

@@ -4,7 +4,9 @@
 //! but copies each of them three times.
 
 use bytes::Bytes;
-use tun_rs::{VIRTIO_NET_HDR_GSO_TCPV4, VIRTIO_NET_HDR_LEN, checksum, checksum_no_fold};
+use tun_rs::{
+    VIRTIO_NET_HDR_GSO_TCPV4, VIRTIO_NET_HDR_LEN, VirtioNetHdr, checksum, checksum_no_fold,
+};
 
 /// Lengths of an IPv4 header without options, and of the shortest and longest TCP header.
 const IP: usize = 20;
@@ -54,7 +56,9 @@ impl<'p> Merged<'p> {
             length += next.len() - headers;
         }
         let (segments, length) = (&packets[..n], u16::try_from(length).ok()?);
-        (n > 1).then(|| Self { header: header(segments, headers, length), headers, segments })
+        // The checksum is the expensive test, so it comes last.
+        let merges = n > 1 && is_intact(first);
+        merges.then(|| Self { header: header(segments, headers, length), headers, segments })
     }
 
     /// Returns the number of merged packets.
@@ -82,17 +86,20 @@ fn pseudo_header(packet: &[u8], length: usize) -> u64 {
     checksum_no_fold(&packet[ADDRESSES..IP], u64::from(PROTOCOL_TCP) + (length - IP) as u64)
 }
 
-/// Returns the length of the headers if the packet is a TCP segment with data and nothing special. Its checksums must be
-/// right, because the kernel does not check merged packets.
+/// Returns the length of the headers if the packet is a plain TCP data segment.
 fn headers_of(packet: &[u8]) -> Option<usize> {
     let headers = IP + usize::from(packet.get(DATA_OFFSET)? >> 4) * 4;
     let is_plain = (IP + TCP_MIN..packet.len()).contains(&headers)
         && (packet[0], packet[PROTOCOL], packet[FLAGS] & !PSH) == (0x45, PROTOCOL_TCP, ACK)
         && usize::from(u16_at(packet, LENGTH)) == packet.len()
-        && u16_at(packet, FRAGMENT) == DONT_FRAGMENT
-        && checksum(&packet[..IP], 0) == u16::MAX
-        && checksum(&packet[IP..], pseudo_header(packet, packet.len())) == u16::MAX;
+        && u16_at(packet, FRAGMENT) == DONT_FRAGMENT;
     is_plain.then_some(headers)
+}
+
+/// Returns true if both checksums of a segment are valid. The kernel does not verify those of a merged packet.
+fn is_intact(segment: &[u8]) -> bool {
+    checksum(&segment[..IP], 0) == u16::MAX
+        && checksum(&segment[IP..], pseudo_header(segment, segment.len())) == u16::MAX
 }
 
 /// Returns true if `next` continues the stream of `before`, with the same headers and no more data.
@@ -111,6 +118,7 @@ fn follows(before: &[u8], next: &[u8], headers: usize) -> bool {
         && sequence(next) == sequence(before).wrapping_add((before.len() - headers) as u32)
         && same.into_iter().all(|field| before[field.clone()] == next[field])
         && headers_of(next) == Some(headers)
+        && is_intact(next)
 }
 
 /// Returns the headers for the merged packet of `length` bytes.
@@ -122,12 +130,15 @@ fn header(
     let (first, last) = (&segments[0], &segments[segments.len() - 1]);
     let mut header = [0; _];
     let (virtio, packet) = header.split_at_mut(VIRTIO_NET_HDR_LEN);
-    // Flags, type, header length, segment size, and start and offset of the checksum (virtio 1.2, 5.1.6).
-    virtio[..2].copy_from_slice(&[NEEDS_CHECKSUM, VIRTIO_NET_HDR_GSO_TCPV4]);
-    let numbers = [headers, first.len() - headers, IP, TCP_CHECKSUM - IP];
-    for (field, number) in virtio[2..].chunks_mut(2).zip(numbers) {
-        field.copy_from_slice(&(number as u16).to_ne_bytes());
-    }
+    let offload = VirtioNetHdr {
+        flags: NEEDS_CHECKSUM,
+        gso_type: VIRTIO_NET_HDR_GSO_TCPV4,
+        hdr_len: headers as u16,
+        gso_size: (first.len() - headers) as u16,
+        csum_start: IP as u16,
+        csum_offset: (TCP_CHECKSUM - IP) as u16,
+    };
+    offload.encode(virtio).expect("the buffer has the length of that header");
     let set = |packet: &mut [u8], at: usize, value: u16| {
         packet[at..at + 2].copy_from_slice(&value.to_be_bytes());
     };
@@ -142,7 +153,7 @@ fn header(
 
 #[cfg(test)]
 mod tests {
-    use tun_rs::{VirtioNetHdr, gso_split};
+    use tun_rs::gso_split;
 
     use super::*;
 

@@ -1,23 +1,14 @@
 //! Sends a tunnel's packets in QUIC datagrams, for agents that only support that.
-//!
-//! These connections have no congestion control. The tunnelled traffic has its own (TCP does), and nested control loops
-//! slow each other down.
 
-use std::any::Any;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use quinn::congestion::{Controller, ControllerFactory};
 use quinn::{Connection, SendDatagramError};
 
 use super::{Sent, TOGETHER};
 
-/// Maximum number of unacknowledged bytes: 10 Gbit/s at 25 ms round-trip time. Above it, the peer is considered
-/// unreachable, and packets wait.
-const WINDOW: u64 = 32 * 1024 * 1024;
 /// Maximum time a packet waits for space in the send buffer. Holding back senders is better than dropping packets, but
 /// one host must not delay packets for all others.
 const PATIENCE: Duration = Duration::from_millis(2);
@@ -75,36 +66,4 @@ pub(super) async fn receive(connection: &Connection, packets: &mut Vec<Bytes>) -
         packets.extend(all.filter(|packet| !packet.is_empty()));
     }
     true
-}
-
-/// Disables congestion control: allows up to [`WINDOW`] unacknowledged bytes at any rate.
-#[derive(Debug, Clone)]
-pub(crate) struct NoPace;
-
-impl ControllerFactory for NoPace {
-    fn build(self: Arc<Self>, _: Instant, _: u16) -> Box<dyn Controller> {
-        Box::new(Self)
-    }
-}
-
-impl Controller for NoPace {
-    fn on_congestion_event(&mut self, _: Instant, _: Instant, _: bool, _: u64) {}
-
-    fn on_mtu_update(&mut self, _: u16) {}
-
-    fn window(&self) -> u64 {
-        WINDOW
-    }
-
-    fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(self.clone())
-    }
-
-    fn initial_window(&self) -> u64 {
-        WINDOW
-    }
-
-    fn into_any(self: Box<Self>) -> Box<dyn Any> {
-        self
-    }
 }
