@@ -71,7 +71,7 @@ fn services(core: &Core, app: &AppName) -> Result<Vec<String>, ApiError> {
     Ok(revision.deployments.keys().map(ToString::to_string).collect())
 }
 
-/// Adds up the series that have the same name. A step is a gap only if no series has a value for it.
+/// Sums series with the same name. The result has a gap only where all of them do.
 fn merge(
     window: Window,
     expected: &[String],

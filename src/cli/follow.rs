@@ -16,9 +16,9 @@ use crate::model::{AppName, ServiceName, Stage};
 
 /// Polling interval.
 pub(super) const LOOK: Duration = Duration::from_millis(200);
-/// Polling interval at first. It grows with the time that a command has waited, up to [`LOOK`].
+/// Initial polling interval. It grows with the elapsed time, up to [`LOOK`].
 const LOOK_MIN: Duration = Duration::from_millis(20);
-/// Time after which a command that could end at any moment explains why it still waits.
+/// Delay before a command that may return early explains why it is still waiting.
 const EXPLAIN: Duration = Duration::from_secs(1);
 /// Maximum time without a response, as an agent may be restarting or its host may be busy.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ pub(super) const STUCK: Duration = Duration::from_secs(10);
 /// When an app has reached its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Until<'a> {
-    /// All replicas serve, and those of these services have also proven stable.
+    /// All replicas are serving. Those of the listed services must also have proven stable.
     Serving(&'a BTreeSet<ServiceName>),
     /// All replicas are ready, and have proven stable.
     Ready,
@@ -197,7 +197,7 @@ fn undone(detail: &AppDetail, app: &AppName) -> Option<CliError> {
     (!error.complaints.is_empty()).then_some(error)
 }
 
-/// Returns what has failed in an app, which the command that made the change may not have seen.
+/// Returns an app's failures, which may have happened after the last command returned.
 pub(super) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
     let app = &detail.summary.app;
     let error = undone(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));

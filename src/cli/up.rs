@@ -19,8 +19,8 @@ use crate::model::AppName;
 
 /// Run a Compose file on the cluster
 ///
-/// Shows the changes, applies them, and waits until all replicas serve. The cluster then keeps watching new replicas,
-/// and rolls back an update that fails. If no agent is running, it starts one, with a cluster of this host.
+/// Shows the changes, applies them, and waits until all replicas are serving. The cluster keeps watching them afterwards
+/// and rolls back a failed update. If no agent is running, `up` starts one and creates a single-host cluster.
 ///
 /// With an output option other than `--no-color` and `-t`, it stays in the foreground like `docker compose up`: it
 /// prints the output of the containers until all have exited, and stops them on Ctrl-C.

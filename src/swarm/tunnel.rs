@@ -25,7 +25,7 @@ use super::paths::Paths;
 use super::tls::{self, ALPN_TUNNEL};
 use muster_core::model::HostId;
 
-/// Number of packets at which [`Tunnel::receive`] stops collecting more.
+/// Target batch size of [`Tunnel::receive`], in packets.
 const TOGETHER: usize = 128;
 
 /// Carries packets to another member. Cheap to clone. Stays open until [`Tunnel::close`].
@@ -65,7 +65,7 @@ impl fmt::Debug for Tunnel {
 }
 
 impl Tunnel {
-    /// Makes a new connection a tunnel. Returns `None` if that fails; another connection will work.
+    /// Sets up a tunnel on a new connection. Returns `None` if its session id is taken; a redial gets a new one.
     pub(super) fn new(peer: HostId, connection: Connection, paths: &Arc<Paths>) -> Option<Self> {
         let carrier = match tls::alpn_of(&connection).as_deref() {
             Some(ALPN_TUNNEL) => Carrier::Sealed(Arc::new(Sealed::new(&connection, paths)?)),

@@ -1,5 +1,5 @@
 # Speed of packets between containers on two hosts: over tunnels and over routes, beside the plain
-# network under them, a WireGuard in user space (boringtun) and a tunnel of the kernel, in the same run.
+# network under them, a WireGuard in user space (boringtun) and a kernel tunnel, in the same run.
 # Sourced by bench.sh.
 # shellcheck shell=bash disable=SC2154
 
@@ -29,7 +29,7 @@ stream() { # ADDRESS SERVER… -- CLIENT…
     awk -F'[:,]' '/"sum_received"/ { on = 1 } on && /bits_per_second/ { printf "%d", $2 / 1e6; exit }'
 }
 
-# The middle round trip in milliseconds; what else the machine does hits single ones hard. With a shorter interval,
+# Median round trip in milliseconds; other load causes outliers. With a shorter interval,
 # ping would spin between packets and compete for the CPU.
 round_trip() { # ADDRESS CLIENT…
   local address=$1
@@ -148,7 +148,7 @@ start_peer() {
   done
 }
 
-# Creates a tunnel of the kernel that handles each packet on its own, as its WireGuard does, but does not encrypt.
+# Creates an unencrypted kernel tunnel that handles packets one at a time, like kernel WireGuard.
 start_vxlan() {
   local n
   for n in 1 2; do

@@ -75,7 +75,7 @@ table inet router {
   chain requested_forward {}
   chain requested_in {}
   chain requested_out {}
-  # Neighbours still have a former address in their ARP caches, but it must not work any more.
+  # Drops packets for the router's previous address, which neighbours still have in their ARP caches.
   chain arriving {
     type filter hook prerouting priority -300
     iifname "wan" fib daddr type != local drop

@@ -15,8 +15,8 @@ use crate::model::{
     Phase, Plan, RecordKey, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Stage,
 };
 
-/// How long a new replica has to be ready before it counts as serving. By then, its host has reported a program that
-/// exits at once, and the other hosts send connections to it.
+/// How long a new replica must be ready to count as serving. Long enough for its host to report an immediate crash, and
+/// for the other hosts to start routing to it.
 const SERVING: Duration = Duration::from_millis(500);
 
 /// Returns replicas of an app that still exist on hosts but are no longer wanted.
@@ -73,8 +73,8 @@ pub(super) fn course(
     }
 }
 
-/// Returns the services whose new replicas serve, but are still being observed or have predecessors left. Returns
-/// `None` if anything else is pending.
+/// Returns the services whose new replicas are serving, but are still being monitored or have old replicas left.
+/// Returns `None` if anything else is pending.
 pub(super) fn watched(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
@@ -130,8 +130,8 @@ pub(super) fn watched(
     (!restarts).then_some(watched)
 }
 
-/// Returns true if a user has no reason to wait for a new replica. One without a check or ports cannot show that it
-/// works, so it only qualifies in an update, which the cluster rolls back if it fails.
+/// Returns true if `up` need not wait for a new replica. One without a check or ports gives no sign that it works, so
+/// it only qualifies in an update, which can still be rolled back.
 fn is_serving(
     view: &ClusterView<'_>,
     target: &Target<'_>,

@@ -1,5 +1,5 @@
-//! Project limits: what replicas cost, and which changes would exceed a limit. The planner and the agent apply
-//! these rules.
+//! Computes the resource usage of replicas and checks changes against project limits. Used by the planner and the
+//! agent.
 //!
 //! As with quotas in Kubernetes, a container counts with its CPU and memory limits, not with its usage. Only growth is
 //! refused, so a project that is above a lowered limit keeps running and can shrink.

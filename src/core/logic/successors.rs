@@ -6,8 +6,8 @@ use super::view::ClusterView;
 use crate::model::{Assignment, Health, Plan, ReplicaId};
 
 impl ClusterView<'_> {
-    /// Returns true if a replica has shown that it serves, by passing a check or opening its ports, and has never been
-    /// restarted. Other replicas are ready merely because their process runs.
+    /// Returns true if a replica has passed a check or opened its ports, and has never been restarted. Without those,
+    /// "ready" only means that its process is running.
     pub fn has_answered(&self, assignment: &Assignment) -> bool {
         let ReplicaId { app, service, index: _ } = &assignment.replica;
         let has_ports = || {
@@ -24,7 +24,7 @@ impl ClusterView<'_> {
         self.serves(assignment) && !self.is_superseded(assignment)
     }
 
-    /// Returns true if an old replica only remains as a fallback: its updated successor serves, and is reachable.
+    /// Returns true if an old replica only remains as a fallback: its updated successor is serving and reachable.
     fn is_superseded(&self, old: &Assignment) -> bool {
         let takes_over = |new: &Assignment| {
             new.generation > old.generation

@@ -25,7 +25,7 @@ const WHOLE: usize = VIRTIO_NET_HDR_LEN + 65_535;
 const PIECES: usize = 256;
 /// Buffer size for one packet. The device's MTU is lower, as it depends on the tunnels.
 const PIECE: usize = 6656;
-/// Number of packets that are handled together, in each direction.
+/// Batch size in packets, for reads and writes.
 const TOGETHER: usize = 128;
 
 /// Connections of clients outside the cluster, for both directions.
@@ -122,7 +122,7 @@ pub(super) async fn outwards(
     }
 }
 
-/// Waits for packets, and adds those that are queued behind them, so that they share system calls. Returns their number.
+/// Waits for a packet, then drains the queue to fill a batch. Returns the number of packets.
 ///
 /// # Errors
 ///

@@ -1,7 +1,7 @@
 //! Merges consecutive segments of a TCP stream over IPv4 into one packet for the kernel (GRO). Pure.
 //!
-//! Only builds the new header, so that the payloads can be written from where they are. tun-rs merges all other packets,
-//! but copies each of them three times.
+//! Builds only the new header, so payloads are written without being copied. Other packets go through tun-rs, which
+//! costs three copies.
 
 use bytes::Bytes;
 use tun_rs::{
@@ -102,7 +102,7 @@ fn is_intact(segment: &[u8]) -> bool {
         && checksum(&segment[IP..], pseudo_header(segment, segment.len())) == u16::MAX
 }
 
-/// Returns true if `next` continues the stream of `before`, with the same headers and no more data.
+/// Returns true if `next` continues the stream of `before`, with the same headers and a payload that is no larger.
 fn follows(before: &[u8], next: &[u8], headers: usize) -> bool {
     // Everything but the lengths, id, sequence number, flags and checksums.
     let same = [
@@ -161,7 +161,8 @@ mod tests {
     const HEADERS: usize = IP + 32;
     const SIZE: usize = 1000;
 
-    /// Returns segment `n` of a stream whose sequence numbers wrap around. `change` runs before the checksums are set.
+    /// Builds segment `n` of a test stream that crosses the sequence number wraparound. Applies `change` before
+    /// computing the checksums.
     fn segment(n: u16, size: usize, change: impl Fn(&mut [u8])) -> Bytes {
         let mut packet = vec![n as u8; HEADERS + size];
         packet[..HEADERS].fill(0);
@@ -185,7 +186,7 @@ mod tests {
         segment(n, SIZE, |_| ())
     }
 
-    /// Checks how many packets are merged, and that cutting the result gives the same packets again.
+    /// Checks how many packets are merged, and that splitting the result restores them.
     #[track_caller]
     fn check(packets: &[Bytes], n: usize) {
         let merged = Merged::of(packets);

@@ -1,5 +1,5 @@
 //! The UDP socket as QUIC sees it: translates between aliases and real paths, answers probes, relays packets for
-//! other members, and takes out those of containers. [`Table`] makes the decisions.
+//! other members, and diverts container packets to their tunnels. [`Table`] makes the decisions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -15,7 +15,7 @@ const TAG: usize = 16;
 pub(super) const OVERHEAD: usize = HEADER + TAG;
 /// Number of packets per key: the confidentiality limit of AES-GCM (RFC 9001, 6.6).
 const EPOCH: u64 = 1 << 23;
-/// Size of the replay window in blocks of 64 packets. One block less is the tolerated reordering.
+/// Size of the replay window in blocks of 64 packets. Packets may be reordered by up to one block less.
 const BLOCKS: u64 = 128;
 
 /// The key of one epoch.
@@ -54,7 +54,7 @@ pub(super) struct Sealer {
 }
 
 impl Sealer {
-    /// Creates the sender. No other one may ever use `secret`, because both would use the same nonces.
+    /// Creates the sender. `secret` must never be reused, or nonces would repeat.
     pub(super) fn new(session: Session, secret: &[u8; 32]) -> Self {
         let secret = Prk::new_less_safe(HKDF_SHA256, secret);
         Self { session, key: Key::of(&secret, 0), secret, next: 0 }

@@ -47,8 +47,8 @@ fn export(connection: &Connection, sender: Side) -> Option<(Session, [u8; 32])> 
     Some((Session(u32::from_be_bytes([s0, s1, s2, s3])), secret))
 }
 
-/// Returns how many packets can share a buffer, starting with one of `size` bytes that `others` follow. The kernel cuts
-/// the buffer into equal segments (GSO), of which only the last may be shorter.
+/// Returns the length of the GSO batch that starts with a packet of `size` bytes, followed by `others`. All segments
+/// must be the same size, except for a shorter last one.
 fn n_segments(size: usize, others: &[&[u8]]) -> usize {
     let n_equal = others.iter().take_while(|packet| packet.len() == size).count();
     1 + n_equal + usize::from(others.get(n_equal).is_some_and(|last| last.len() < size))
@@ -71,7 +71,7 @@ impl Sealed {
     }
 
     fn outgoing(&self) -> MutexGuard<'_, Outgoing> {
-        // The number is raised before it is used, so it is not repeated after a panic.
+        // The counter is incremented before use, so a panic cannot cause nonce reuse.
         self.outgoing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -135,8 +135,8 @@ impl Sealed {
         }
     }
 
-    /// Sends a probe if one is due: a large one after large packets, or else an empty one. It goes alone, because QUIC
-    /// only blames the size for a loss if no small packet is lost with it.
+    /// Sends a probe if one is due: a large one after large packets, or else an empty one. It is sent alone, because QUIC
+    /// only suspects the MTU if no small packet is lost along with it.
     fn probe(&self, connection: &Connection, large: Option<usize>) {
         let now = Instant::now();
         let next = &mut self.outgoing().next_probes[usize::from(large.is_some())];

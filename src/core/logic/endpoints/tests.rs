@@ -74,8 +74,8 @@ fn a_container_on_two_networks_knows_fixed_addresses_of_both_from_either() {
     assert_eq!(known[&block], known[&Ipv4Net::from(*first)], "it is the same service");
 }
 
-/// Returns the generations that get connections while an update replaces the only replica of a service with these
-/// exposed ports. `say` changes the status of the new replica.
+/// Starts to update a single-replica service and returns the generations that receive traffic. `say` modifies the new
+/// replica's status.
 fn serving(expose: &[&str], say: fn(&mut ReplicaStatus)) -> Vec<u64> {
     let web = |image| {
         let mut web = deployment(image, 1);

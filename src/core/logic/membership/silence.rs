@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::Timing;
 use crate::model::Moment;
 
-/// Interval between tests of a silent member's kernel. A host that is back shortly before the timeout is noticed in
-/// time, and packet loss would have to swallow a dozen tests in a row.
+/// Interval between tests of a silent member's kernel. Short enough to notice a host that returns just before the
+/// timeout. A false timeout takes a dozen lost tests in a row.
 const KNOCK_EVERY: Duration = Duration::from_millis(250);
 /// Interval between tests of a live member: if it responds, and if it is not known to.
 const KNOCK_AGAIN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10));

@@ -34,7 +34,7 @@ impl Ledger {
         self.pod(target.revision, &replica.service).unwrap_or_else(run)
     }
 
-    /// Returns how much a new copy of a replica adds to the total.
+    /// Returns the extra usage if a replica is started or replaced at this cost.
     fn growth(&self, replica: &ReplicaId, cost: Cost) -> Cost {
         cost.with(self.costs.get(replica).copied().unwrap_or_default(), u64::saturating_sub)
     }
