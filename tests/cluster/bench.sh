@@ -38,7 +38,7 @@ usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config
 environment:
   MUSTER   the binary (target/release/muster); `-` measures only floors and peers
   MUSTER_PREVIOUS  the earlier version's binary, for `previous`
-  ROUNDS   of `start`, the median is printed (3)
+  ROUNDS   of `start`, `dns` and `web`, the median is printed (3)
   REDEPLOY_ROUNDS  the same of `redeploy` (9)
   SOAK_S   seconds of `soak` (1800)
   UPDATES_S, UPDATES_RATE  seconds of `updates` (600), requests a second (1700)
@@ -275,10 +275,9 @@ memory_mb() { # PID FIELD
 
 resident_mb() { memory_mb "$(lab pid "$1" agent)" VmRSS; } # HOST
 
-# Resident memory once it no longer falls, or after 15 s.
-bench_memory() {
-  local before now=999999 deadline=$((SECONDS + 15)) name="idle agent, resident, 3 hosts"
-  with_muster || return 0
+# Prints the agent's resident memory once it no longer falls, or after 15 s.
+settled_mb() {
+  local before now=999999 deadline=$((SECONDS + 15))
   while ((SECONDS < deadline)); do
     before=$now
     sleep 3
@@ -286,8 +285,22 @@ bench_memory() {
     if awk -v a="$before" -v b="$now" 'BEGIN { exit !(a - b < 0.1) }'; then break; fi
   done
   say "$(memory_mb "$(lab pid h1 agent)" RssAnon) MB of the agent are data, the rest are pages of files"
-  figure "$name" "$now" "dockerd beside it" "$(memory_mb "$(lab pid h1 dockerd)" VmRSS)" MB
-  figure "$name" "$now" "target" 30.0 MB
+  echo "$now"
+}
+
+dockerd_mb() { memory_mb "$(lab pid h1 dockerd)" VmRSS; }
+
+# Needs a new cluster, because code stays resident once it has run.
+bench_memory() {
+  local ours name="idle agent, resident, 3 hosts"
+  with_muster || return 0
+  prepare_lab
+  ours=$(settled_mb)
+  figure "$name" "$ours" "dockerd beside it" "$(dockerd_mb)" MB
+  figure "$name" "$ours" "target" 30.0 MB
+  muster_start
+  ours=$(settled_mb)
+  figure "the same with $REPLICAS replicas" "$ours" "dockerd beside it" "$(dockerd_mb)" MB
 }
 
 # --- reading a Compose file -----------------------------------------------------------------------
@@ -454,7 +467,7 @@ main() {
   WORK=$(mktemp -d "${TMPDIR:-/tmp}/muster-bench.XXXXXX")
   begin_figures
   for name in "${wanted[@]}"; do
-    if [[ $name =~ ^(start|failover|memory)$ ]]; then
+    if [[ $name =~ ^(start|failover)$ ]]; then
       [[ -n $prepared ]] || prepare_lab
       prepared=yes
     else

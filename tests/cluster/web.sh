@@ -142,15 +142,19 @@ ingress_mb() {
   lab exec h1 sh -c 'cat /proc/$(pgrep -f "muster ingress-proxy" | head -n 1)/status' | awk '/^VmRSS/ { printf "%.1f", $2 / 1024 }'
 }
 
-# Compares all proxies with the same options of `load_page`.
+# Compares all proxies with the same options of `load_page`. They take turns, as the machine's speed varies.
 bench_requests() { # NAME OPTION…
-  local port name rate late ours ours_late
-  read -r ours ours_late <<<"$(load_page 443 "${@:2}")"
-  for name in nginx:8443 HAProxy:8444 Caddy:8445; do
-    port=${name#*:}
-    read -r rate late <<<"$(load_page "$port" "${@:2}")"
-    figure "HTTPS requests, $1" "$ours" "${name%:*}" "$rate" /s
-    figure "HTTPS requests, $1, p99" "$ours_late" "${name%:*}" "$late" ms
+  local round proxy rate late peers=(nginx:8443 HAProxy:8444 Caddy:8445)
+  local -A rates=() lates=()
+  for ((round = 1; round <= ROUNDS; round++)); do
+    for proxy in ours:443 "${peers[@]}"; do
+      read -r rate late <<<"$(load_page "${proxy#*:}" "${@:2}")"
+      rates[${proxy%:*}]+=" $rate" lates[${proxy%:*}]+=" $late"
+    done
+  done
+  for proxy in "${peers[@]%:*}"; do
+    figure "HTTPS requests, $1" "$(median_of "${rates[ours]}")" "$proxy" "$(median_of "${rates[$proxy]}")" /s
+    figure "HTTPS requests, $1, p99" "$(median_of "${lates[ours]}")" "$proxy" "$(median_of "${lates[$proxy]}")" ms
   done
 }
 
