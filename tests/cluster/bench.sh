@@ -157,8 +157,8 @@ swarm_leave() {
 }
 
 # `dnsrr`: virtual addresses need a kernel module that not every machine has.
-swarm_start() {
-  lab exec h1 docker service create --quiet --detach --name bench --no-resolve-image \
+swarm_start() { # [OPTION…]
+  lab exec h1 docker service create --quiet --detach --name bench --no-resolve-image "$@" \
     --endpoint-mode dnsrr --stop-signal KILL --replicas "$REPLICAS" "$IMAGE" sleep 3600 >/dev/null
   await_running "$REPLICAS" "${HOSTS[@]}"
 }
@@ -169,11 +169,13 @@ swarm_stop() {
   clear_containers
 }
 
-start_swarm() {
-  local began
+# With a name, it first creates that overlay network for the service, as `docker stack deploy` does.
+start_swarm() { # [NETWORK]
+  local began network=${1:-}
   swarm_form
   began=$(now_ms)
-  swarm_start
+  [[ -z $network ]] || lab exec h1 docker network create --driver overlay "$network" >/dev/null
+  swarm_start ${network:+--network "$network"}
   take_time "$began" "${HOSTS[@]}"
   swarm_stop
   swarm_leave
@@ -215,14 +217,15 @@ start_muster() {
 
 # They take turns, so that what else the machine does meets all of them.
 bench_start() {
-  local round ours=() floor=() networked=() swarm=() mine=- plain
+  local round ours=() floor=() networked=() swarm=() stack=() mine=- plain
   for ((round = 1; round <= ROUNDS; round++)); do
     start_floor && floor+=("$TOOK")
     start_floor floor && networked+=("$TOOK")
     if with_muster; then start_muster && ours+=("$TOOK") && mine=$TOOK; fi
     start_swarm && swarm+=("$TOOK")
+    start_swarm stack && stack+=("$TOOK")
     say "start, round $round: floor ${floor[-1]} ms, with a network ${networked[-1]} ms," \
-      "ours ${mine} ms, swarm ${swarm[-1]} ms"
+      "ours ${mine} ms, swarm ${swarm[-1]} ms, with a network ${stack[-1]} ms"
   done
   if with_muster; then mine=$(seconds_of "$(median "${ours[@]}")"); fi
   plain=$(median "${floor[@]}")
@@ -233,6 +236,8 @@ bench_start() {
     "$(seconds_of "$(median "${networked[@]}")")" s
   figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "docker swarm" \
     "$(seconds_of "$(median "${swarm[@]}")")" s
+  figure "$REPLICAS replicas on 3 hosts, all running" "$mine" "docker swarm, network" \
+    "$(seconds_of "$(median "${stack[@]}")")" s
 }
 
 # --- a host's cable is pulled ---------------------------------------------------------------------
@@ -454,6 +459,19 @@ bench_install() {
   figure "three machines, until an app answers" "$(sed -n 's/^install_seconds //p' "$WORK/install.log")" target 60 s
 }
 
+# Prints the CPU time since boot in ticks: what the hypervisor gave to other machines, and the total.
+cpu_ticks() { awk '$1 == "cpu" { for (n = 2; n <= 9; n++) all += $n; print $9, all }' /proc/stat; }
+
+# Runs a group and reports its steal time, which tells a disturbed run from a slow program.
+run_group() { # NAME
+  local stolen all stolen_after all_after
+  read -r stolen all <<<"$(cpu_ticks)"
+  "bench_$1"
+  read -r stolen_after all_after <<<"$(cpu_ticks)"
+  ((all_after > all)) || return 0
+  say "$1: steal time was $((100 * (stolen_after - stolen) / (all_after - all))) %"
+}
+
 main() {
   local name wanted prepared=
   if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths build updates); fi
@@ -475,7 +493,7 @@ main() {
       lab down
       prepared=
     fi
-    "bench_$name"
+    run_group "$name"
   done
 }
 
