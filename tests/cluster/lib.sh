@@ -30,6 +30,13 @@ ratio() { awk -v a="$1" -v b="$2" 'BEGIN { if (b > 0) printf "%.2f", a / b; else
 # The middle one of some numbers.
 median() { printf '%s\n' "$@" | sort -n | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'; }
 
+# The median of the numbers in a text, or `-` if it is empty.
+median_of() { # TEXT
+  local numbers
+  read -ra numbers <<<"${1:--}"
+  median "${numbers[@]}"
+}
+
 # Running containers of one host, or 0 when it does not answer.
 running_on() { # HOST
   lab exec "$1" docker ps --quiet 2>/dev/null | wc -l

@@ -214,13 +214,6 @@ measure_tunnels() {
   done
 }
 
-# The median of the numbers in a text, or `-` if it is empty.
-median_of() { # TEXT
-  local numbers
-  read -ra numbers <<<"${1:--}"
-  median "${numbers[@]}"
-}
-
 part_of() { awk -v a="$1" -v part="$2" 'BEGIN { printf "%d", a * part }'; } # NUMBER PART
 
 bench_overlay() {
