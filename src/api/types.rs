@@ -229,8 +229,8 @@ pub struct AppDetail {
     /// thing that is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watched_ms: Option<u64>,
-    /// Services whose new replicas are serving, while the cluster is still watching for crashes or removing the old
-    /// ones. Empty if anything else is pending.
+    /// Services that are already serving, but are still being watched for crashes or still have old replicas to
+    /// remove. Empty if anything else is pending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub watched: Vec<ServiceName>,
     /// True if something failed that requires action by a user.

@@ -18,7 +18,7 @@ use crate::model::{AppName, ServiceName, Stage};
 pub(super) const LOOK: Duration = Duration::from_millis(200);
 /// Initial polling interval. It grows with the elapsed time, up to [`LOOK`].
 const LOOK_MIN: Duration = Duration::from_millis(20);
-/// Delay before a command that may return early explains why it is still waiting.
+/// How long a command that could return early waits before it prints the reason for waiting.
 const EXPLAIN: Duration = Duration::from_secs(1);
 /// Maximum time without a response, as an agent may be restarting or its host may be busy.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ pub(super) const STUCK: Duration = Duration::from_secs(10);
 /// When an app has reached its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Until<'a> {
-    /// All replicas are serving. Those of the listed services must also have proven stable.
+    /// All replicas are serving, and the listed services have also proven stable.
     Serving(&'a BTreeSet<ServiceName>),
     /// All replicas are ready, and have proven stable.
     Ready,

@@ -169,7 +169,7 @@ swarm_stop() {
   clear_containers
 }
 
-# With a name, it first creates that overlay network for the service, as `docker stack deploy` does.
+# If NETWORK is given, first creates it as an overlay network, as `docker stack deploy` does.
 start_swarm() { # [NETWORK]
   local began network=${1:-}
   swarm_form
@@ -280,7 +280,7 @@ memory_mb() { # PID FIELD
 
 resident_mb() { memory_mb "$(lab pid "$1" agent)" VmRSS; } # HOST
 
-# Prints the agent's resident memory once it no longer falls, or after 15 s.
+# Prints the agent's resident memory once it stops falling, or after 15 s.
 settled_mb() {
   local before now=999999 deadline=$((SECONDS + 15))
   while ((SECONDS < deadline)); do
@@ -462,7 +462,7 @@ bench_install() {
 # Prints the CPU time since boot in ticks: what the hypervisor gave to other machines, and the total.
 cpu_ticks() { awk '$1 == "cpu" { for (n = 2; n <= 9; n++) all += $n; print $9, all }' /proc/stat; }
 
-# Runs a group and reports its steal time, which tells a disturbed run from a slow program.
+# Runs a group and reports its steal time, to help distinguish a noisy machine from a slow program.
 run_group() { # NAME
   local stolen all stolen_after all_after
   read -r stolen all <<<"$(cpu_ticks)"

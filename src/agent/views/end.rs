@@ -130,8 +130,8 @@ pub(super) fn watched(
     (!restarts).then_some(watched)
 }
 
-/// Returns true if `up` need not wait for a new replica. One without a check or ports gives no sign that it works, so
-/// it only qualifies in an update, which can still be rolled back.
+/// Returns true if `up` can stop waiting for a new replica. A replica with no check or ports cannot be verified, so it
+/// only counts as serving during an update, where a rollback is still possible.
 fn is_serving(
     view: &ClusterView<'_>,
     target: &Target<'_>,

@@ -191,7 +191,7 @@ pub(super) fn common_networks<'v>(
     common
 }
 
-/// Returns the ready replicas of a service on a network, by their number. Skips those that a successor has taken over from.
+/// Returns the ready replicas of a service on a network, ordered by index. Skips superseded replicas.
 pub fn ready<'v>(
     view: &'v ClusterView<'_>,
     app: &'v AppName,

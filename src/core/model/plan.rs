@@ -241,7 +241,7 @@ pub enum Waiting {
         service: ServiceName,
         /// Describes the condition.
         until: String,
-        /// True if the replica is blocked by a project limit. In that case, `service` is its own service.
+        /// True if a project limit blocks the replica. If so, `service` names the replica's own service.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         over_limit: bool,
     },

@@ -86,7 +86,7 @@ fn pseudo_header(packet: &[u8], length: usize) -> u64 {
     checksum_no_fold(&packet[ADDRESSES..IP], u64::from(PROTOCOL_TCP) + (length - IP) as u64)
 }
 
-/// Returns the length of the headers if the packet is a plain TCP data segment.
+/// Returns the combined IP and TCP header length if the packet is a plain TCP data segment.
 fn headers_of(packet: &[u8]) -> Option<usize> {
     let headers = IP + usize::from(packet.get(DATA_OFFSET)? >> 4) * 4;
     let is_plain = (IP + TCP_MIN..packet.len()).contains(&headers)

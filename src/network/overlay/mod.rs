@@ -7,7 +7,7 @@
 //! host. Does not set up routes ([`crate`] does) and knows nothing about apps. The only user of tun-rs.
 //!
 //! Reading order: [`keeper`] maintains the tunnels; [`carry`] moves packets; [`peers`] is the state shared by both.
-//! [`table`] finds the host for a packet, and [`clients`] the one for a reply to a client. [`merge`] coalesces TCP
+//! [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`merge`] coalesces TCP
 //! segments. All three are pure.
 //!
 //! The device outlives the agent, so that routes stay and connections only pause while the agent restarts.

@@ -15,7 +15,7 @@ const TAG: usize = 16;
 pub(super) const OVERHEAD: usize = HEADER + TAG;
 /// Number of packets per key: the confidentiality limit of AES-GCM (RFC 9001, 6.6).
 const EPOCH: u64 = 1 << 23;
-/// Size of the replay window in blocks of 64 packets. Packets may be reordered by up to one block less.
+/// Size of the replay window in blocks of 64 packets. Tolerates reordering across `BLOCKS - 1` blocks.
 const BLOCKS: u64 = 128;
 
 /// The key of one epoch.

@@ -1,5 +1,5 @@
-//! Turns off congestion control for the QUIC connection of every tunnel. The tunnelled traffic has its own (TCP does),
-//! and nested control loops slow each other down.
+//! Disables QUIC congestion control for tunnels. TCP inside the tunnel already does its own, and nested control loops
+//! slow each other down.
 
 use std::any::Any;
 use std::sync::Arc;

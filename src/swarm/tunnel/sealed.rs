@@ -48,7 +48,7 @@ fn export(connection: &Connection, sender: Side) -> Option<(Session, [u8; 32])> 
 }
 
 /// Returns the length of the GSO batch that starts with a packet of `size` bytes, followed by `others`. All segments
-/// must be the same size, except for a shorter last one.
+/// must be the same size, except the last, which may be shorter.
 fn n_segments(size: usize, others: &[&[u8]]) -> usize {
     let n_equal = others.iter().take_while(|packet| packet.len() == size).count();
     1 + n_equal + usize::from(others.get(n_equal).is_some_and(|last| last.len() < size))

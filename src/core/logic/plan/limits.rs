@@ -34,7 +34,7 @@ impl Ledger {
         self.pod(target.revision, &replica.service).unwrap_or_else(run)
     }
 
-    /// Returns the extra usage if a replica is started or replaced at this cost.
+    /// Returns how much the total grows if `replica` is started or replaced with the given `cost`.
     fn growth(&self, replica: &ReplicaId, cost: Cost) -> Cost {
         cost.with(self.costs.get(replica).copied().unwrap_or_default(), u64::saturating_sub)
     }
