@@ -14,14 +14,16 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
-use muster_core::model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream, is_below};
+use muster_core::model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
 use tokio::time::timeout;
 
 use crate::body::Download;
 use crate::headers::strip_connection;
 use crate::pages::{plain, redirect};
 use crate::pool::{Purpose, Sender};
+use crate::rewrite::rewrite;
 use crate::table::Site;
+use crate::target::{TargetError, with_path};
 use crate::upload::Upload;
 use crate::worker::Worker;
 use crate::{headers, password};
@@ -66,7 +68,10 @@ pub(crate) async fn admit(
     if let Some(of) = &filters.forward_auth {
         forward_auth(worker, site, of, request).await?;
     }
-    rewrite(filters, &mut request.uri);
+    if let Some(path) = rewrite(&site.route, request.uri.path()) {
+        let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
+        request.uri = with_path(&request.uri, &path).ok_or_else(invalid)?;
+    }
     headers::change(&mut request.headers, &site.request_headers);
     Ok(user)
 }
@@ -82,22 +87,6 @@ fn elsewhere(to: &Redirect, uri: &Uri) -> Response<Download> {
         false => StatusCode::TEMPORARY_REDIRECT,
     };
     redirect(status, &target)
-}
-
-/// Changes the path of a request.
-fn rewrite(filters: &Filters, uri: &mut Uri) {
-    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let bare = uri.path();
-    let prefix = filters.strip_prefixes.iter().find(|prefix| is_below(bare, prefix));
-    let rest = prefix.map_or(path, |prefix| &path[prefix.trim_end_matches('/').len()..]);
-    if prefix.is_none() && filters.add_prefix.is_empty() {
-        return;
-    }
-    let slash = if rest.starts_with('/') { "" } else { "/" };
-    let new = format!("{}{slash}{rest}", filters.add_prefix.trim_end_matches('/'));
-    if let Ok(new) = new.parse() {
-        *uri = new;
-    }
 }
 
 /// Returns the user if the password is right.
@@ -202,26 +191,6 @@ fn question(url: &HttpUrl, request: &Parts) -> Request<Upload> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn prefixes_of_a_path_are_removed_and_added() {
-        let change = |strip: &[&str], add: &str, path: &str| {
-            let filters = Filters {
-                strip_prefixes: strip.iter().map(|it| (*it).to_owned()).collect(),
-                add_prefix: add.to_owned(),
-                ..Filters::default()
-            };
-            let mut uri: Uri = path.parse().unwrap();
-            rewrite(&filters, &mut uri);
-            uri.to_string()
-        };
-        assert_eq!(change(&["/api"], "", "/api/v1?a=b"), "/v1?a=b");
-        assert_eq!(change(&["/api"], "", "/api?a"), "/?a");
-        assert_eq!(change(&["/api/"], "", "/api"), "/");
-        assert_eq!(change(&["/x", "/api"], "/v2", "/api/a"), "/v2/a");
-        assert_eq!(change(&[], "/v2/", "/a"), "/v2/a");
-        assert_eq!(change(&["/api"], "", "/apis"), "/apis");
-    }
 
     #[test]
     fn a_redirect_can_keep_the_path() {

@@ -23,16 +23,31 @@ const OF_CONNECTION: [HeaderName; 7] = [
     TRANSFER_ENCODING,
     UPGRADE,
 ];
+/// Headers from which some frameworks and authentication servers take the path, instead of from the request.
+const PATH_OVERRIDES: [HeaderName; 4] = [
+    HeaderName::from_static("x-forwarded-prefix"),
+    HeaderName::from_static("x-forwarded-uri"),
+    HeaderName::from_static("x-original-url"),
+    HeaderName::from_static("x-rewrite-url"),
+];
 
-/// Removes the headers that only concern one connection. Returns the protocol to which it is to be upgraded.
+/// Removes the headers with which a client could name another path than the one that was authorized.
+pub(crate) fn strip_path_overrides(headers: &mut HeaderMap) {
+    for name in &PATH_OVERRIDES {
+        headers.remove(name);
+    }
+}
+
+/// Removes the headers that only concern one connection. Returns the protocol to which it is to be upgraded. That is
+/// never HTTP/2, whose further requests would reach the backend unchecked.
 pub(crate) fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut upgrade = None;
     if let Some(connection) = headers.remove(CONNECTION) {
         let names = connection.to_str().unwrap_or_default().split(',').map(str::trim);
         for name in names {
             if name.eq_ignore_ascii_case("upgrade") {
-                upgrade = headers.get(UPGRADE).cloned();
-            } else if !name.is_empty() && !name.eq_ignore_ascii_case("te") {
+                upgrade = headers.get(UPGRADE).filter(|to| !names_h2c(to)).cloned();
+            } else if !["", "te", "host"].iter().any(|kept| name.eq_ignore_ascii_case(kept)) {
                 headers.remove(name);
             }
         }
@@ -45,6 +60,10 @@ pub(crate) fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
         headers.remove(TE);
     }
     upgrade
+}
+
+fn names_h2c(upgrade: &HeaderValue) -> bool {
+    upgrade.as_bytes().windows(3).any(|name| name.eq_ignore_ascii_case(b"h2c"))
 }
 
 /// Asks for an upgrade again.
@@ -170,6 +189,10 @@ mod tests {
         let mut all = headers(&[("upgrade", "h2c"), ("te", "gzip")]);
         assert_eq!(strip_connection(&mut all), None, "nobody asked for the upgrade");
         assert!(all.is_empty());
+        let mut all =
+            headers(&[("connection", "upgrade, host"), ("upgrade", "H2C"), ("host", "a")]);
+        assert_eq!(strip_connection(&mut all), None);
+        assert_eq!(all, headers(&[("host", "a")]));
     }
 
     #[test]

@@ -7,9 +7,11 @@
 //! - [`server`] is the process: [`listen`] accepts connections and hands them to one [`worker`] per processor.
 //! - [`tls`] selects a certificate for each connection, and [`certificate`] parses them. [`hello`] detects connections
 //!   whose TLS a container terminates, and [`proxy_protocol`] passes the client's address to it.
-//! - A request passes through [`serve`], which asks [`table`] for its site, [`filter`] for what the site demands, and
-//!   [`forward`] for the response of a replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets,
-//!   and [`compress`] compresses responses.
+//! - A request passes through [`serve`]. [`target`] normalizes its host and [`path`], [`table`] finds its site, and
+//!   [`ambiguity`] rejects it if a backend could read it as one for another site.
+//! - [`filter`] applies what the site demands, [`rewrite`] changes the path, and [`forward`] gets the response of a
+//!   replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets, and [`compress`] compresses
+//!   responses.
 //! - [`counters`] counts requests, and [`access`] writes them to a log.
 
 pub mod access;
@@ -18,6 +20,7 @@ pub mod certificate;
 pub mod control;
 pub mod report;
 
+mod ambiguity;
 mod body;
 mod compress;
 mod counters;
@@ -29,11 +32,15 @@ mod listen;
 mod local;
 mod pages;
 mod password;
+mod path;
+mod pattern;
 mod pool;
 mod proxy_protocol;
+mod rewrite;
 mod serve;
 mod server;
 mod table;
+mod target;
 mod thread;
 mod tls;
 mod tunnel;

@@ -5,23 +5,25 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hyper::body::{Body, Incoming};
-use hyper::header::{HOST, HeaderValue, SET_COOKIE};
+use hyper::header::{HeaderValue, SET_COOKIE};
 use hyper::http::request::Parts;
 use hyper::upgrade::{OnUpgrade, on};
-use hyper::{Request, Response, StatusCode, Uri, Version};
+use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 
 use crate::access::Entry;
+use crate::ambiguity::is_ambiguous;
 use crate::body::Download;
 use crate::compress::Accepted;
 use crate::counters::Held;
-use crate::filter;
+use crate::filter::{self, Refusal};
 use crate::forward::{Failure, Served, forward};
-use crate::headers::{Client, ask_upgrade, change, strip_connection};
+use crate::headers::{Client, ask_upgrade, change, strip_connection, strip_path_overrides};
 use crate::local::Local;
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::Busy;
-use crate::table::{Found, Site};
+use crate::table::{Found, Lookup, Site, Spelling, Table};
+use crate::target;
 use crate::tunnel::join;
 use crate::upload::Upload;
 use crate::worker::Worker;
@@ -38,39 +40,29 @@ pub(crate) async fn serve(
     let is_secure = client.is_secure();
     let upgrade = on(&mut request);
     let (mut parts, body) = request.into_parts();
-    let Some(host) = host_of(&parts) else {
-        return Ok(plain(StatusCode::BAD_REQUEST, "The request has no valid `Host` header."));
+    let host = match target::normalize(&mut parts) {
+        Ok(host) => host,
+        Err(error) => return Ok(plain(StatusCode::BAD_REQUEST, &error.to_string())),
     };
     if let Some(answer) = challenge(&worker, &parts, &host, is_secure) {
         return Ok(plain(StatusCode::OK, answer.trim_end()));
     }
-    let site = match worker.table().find(&host, parts.uri.path(), is_secure) {
-        Found::Site(site) => site,
-        Found::OnlyHttps => {
-            let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-            let to = format!("https://{host}{path}");
-            return Ok(redirect(StatusCode::PERMANENT_REDIRECT, &to));
-        }
-        Found::Nothing => return Ok(failure(StatusCode::NOT_FOUND)),
+    let site = match route(&worker.table(), &client, &host, &mut parts) {
+        Ok(site) => site,
+        Err(refusal) => return Ok(*refusal),
     };
-    let is_trusted = site.route.filters.trusted.iter().any(|net| net.contains(&client.address));
+    let is_trusted = site.trusts(client.address);
     let origin = client.origin(&parts.headers, is_trusted);
     let asked = (&parts.method, &parts.uri, parts.version, &parts.headers);
     let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &host, asked));
     let accepted = site.route.filters.compress.then(|| Accepted::of(&parts.headers));
     let protocol = strip_connection(&mut parts.headers);
-    if !parts.headers.contains_key(HOST)
-        && let Ok(host) = HeaderValue::from_str(&host)
-    {
-        parts.headers.insert(HOST, host);
-    }
     client.introduce(&mut parts.headers, is_trusted);
     parts.extensions.clear();
     let (mut response, tunnel) = match filter::admit(&worker, &site, &mut parts, origin).await {
         Err(refusal) => (*refusal, None),
         Ok(user) => {
             entry.user = user;
-            in_origin_form(&mut parts);
             let ways = protocol.map(|protocol| (protocol, upgrade));
             let (response, replica, tunnel) = answer(&worker, &site, (parts, body), ways).await;
             entry.replica = replica;
@@ -89,36 +81,41 @@ pub(crate) async fn serve(
     Ok(response)
 }
 
-/// Returns the host name of a request in lower case, without the port.
-fn host_of(parts: &Parts) -> Option<String> {
-    let mut told = parts.headers.get_all(HOST).iter();
-    let (first, second) = (told.next(), told.next());
-    let text = match (parts.uri.authority(), first, second) {
-        (_, _, Some(_)) => return None,
-        (Some(authority), _, None) => authority.as_str(),
-        (None, Some(host), None) => host.to_str().ok()?,
-        (None, None, None) => return None,
+/// Returns the site of a normalized request.
+fn route(
+    table: &Table,
+    client: &Client,
+    host: &str,
+    request: &mut Parts,
+) -> Result<Arc<Site>, Refusal> {
+    let lookup = Lookup { host, path: request.uri.path(), is_secure: client.is_secure() };
+    if lookup.is_secure && table.passthrough(host).is_some() {
+        let text = "This site needs a TLS connection for its own name.";
+        return Err(plain(StatusCode::MISDIRECTED_REQUEST, text).into());
+    }
+    let site = match table.find(lookup, Spelling::Exact) {
+        Found::Site(site) => site,
+        Found::OnlyHttps => {
+            let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
+            let to = format!("https://{host}{path}");
+            return Err(redirect(StatusCode::PERMANENT_REDIRECT, &to).into());
+        }
+        Found::Nothing => return Err(failure(StatusCode::NOT_FOUND).into()),
     };
-    let end = match text.strip_prefix('[') {
-        Some(_) => text.find(']')? + 1,
-        None => text.find(':').unwrap_or(text.len()),
-    };
-    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.[]:".contains(&byte);
-    let host = text[..end].trim_end_matches('.');
-    (!host.is_empty() && host.bytes().all(is_valid)).then(|| host.to_ascii_lowercase())
+    if is_ambiguous(table, lookup, &site.route) {
+        let text = "The path is ambiguous: the service could read it as a protected one.";
+        return Err(plain(StatusCode::BAD_REQUEST, text).into());
+    }
+    let needs_true_path = site.route.filters.forward_auth.is_some() || table.is_divided(host);
+    if needs_true_path && !site.trusts(client.address) {
+        strip_path_overrides(&mut request.headers);
+    }
+    Ok(Arc::clone(site))
 }
 
 fn challenge(worker: &Worker, parts: &Parts, host: &str, is_secure: bool) -> Option<String> {
     let token = parts.uri.path().strip_prefix(CHALLENGE).filter(|_| !is_secure)?;
     worker.shared.answer(host, token)
-}
-
-/// Removes the scheme and host from the address of a request.
-fn in_origin_form(parts: &mut Parts) {
-    if parts.uri.authority().is_some() {
-        let path = parts.uri.path_and_query().cloned();
-        parts.uri = path.map(Uri::from).unwrap_or_default();
-    }
 }
 
 /// Returns the response of a replica with its number, or that of the ingress if there is none.
@@ -206,37 +203,6 @@ impl Tunnel {
         if let (Ok(client), Ok(there)) = tokio::join!(self.client, self.there) {
             // A broken connection is the usual end of a WebSocket.
             _ = join(TokioIo::new(client), TokioIo::new(there)).await;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn named(uri: &str, hosts: &[&str]) -> Option<String> {
-        let mut request = Request::builder().uri(uri);
-        for host in hosts {
-            request = request.header(HOST, *host);
-        }
-        host_of(&request.body(()).unwrap().into_parts().0)
-    }
-
-    #[test]
-    fn a_request_names_exactly_one_host() {
-        for (uri, hosts, expected) in [
-            ("/", &["A.example:8080"][..], Some("a.example")),
-            ("/", &["a.example."], Some("a.example")),
-            ("/", &["[fd00::1]:80"], Some("[fd00::1]")),
-            ("https://b.example/x", &[], Some("b.example")),
-            ("https://b.example/x", &["a.example"], Some("b.example")),
-            ("/", &["a.example", "b.example"], None),
-            ("/", &[], None),
-            ("/", &[""], None),
-            ("/", &["a b"], None),
-            ("/", &["a/b"], None),
-        ] {
-            assert_eq!(named(uri, hosts).as_deref(), expected, "{uri} {hosts:?}");
         }
     }
 }

@@ -1,13 +1,17 @@
 //! Finds the site of a request by its host name and path.
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use hyper::header::{HeaderName, HeaderValue};
-use muster_core::model::{AppName, PathMatch, Route, RouteTls, ServiceName, SiteRoute, Sites};
+use muster_core::model::{
+    AppName, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
+};
 
 use crate::counters::{AllCounters, Counters};
+use crate::path::for_routing;
+use crate::pattern::Pattern;
 
 /// Everything that is served.
 #[derive(Debug, Default)]
@@ -20,10 +24,30 @@ pub(crate) struct Table {
     pub(crate) has_passthrough: bool,
 }
 
+/// What a route is selected by.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lookup<'r> {
+    /// The host name in lower case, without a port.
+    pub(crate) host: &'r str,
+    /// The path, with its escapes.
+    pub(crate) path: &'r str,
+    /// Whether the client uses TLS.
+    pub(crate) is_secure: bool,
+}
+
+/// How paths are compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Spelling {
+    /// As routes are defined.
+    Exact,
+    /// Ignoring letter case and a trailing slash, as Express and ASP.NET do.
+    Lenient,
+}
+
 /// A route for one path.
 #[derive(Debug)]
 struct Rule {
-    path: Option<PathMatch>,
+    path: Option<Pattern>,
     priority: u32,
     site: Arc<Site>,
 }
@@ -53,9 +77,9 @@ pub(crate) struct Site {
 
 /// What happens to a request.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum Found<'t> {
     /// The site serves it.
-    Site(Arc<Site>),
+    Site(&'t Arc<Site>),
     /// The client has to use HTTPS.
     OnlyHttps,
     /// No site has this host name, or this path.
@@ -77,7 +101,8 @@ impl Table {
                 let rules = map.entry(key.to_owned()).or_default();
                 let mut add = |path: Option<&PathMatch>| {
                     let priority = site.route.priority_of(path);
-                    rules.push(Rule { path: path.cloned(), priority, site: Arc::clone(&site) });
+                    let path = path.map(Pattern::new);
+                    rules.push(Rule { path, priority, site: Arc::clone(&site) });
                 };
                 match &site.route.paths[..] {
                     [] => add(None),
@@ -86,24 +111,37 @@ impl Table {
             }
         }
         for rules in table.exact.values_mut().chain(table.below.values_mut()) {
-            rules.sort_by_key(|rule| std::cmp::Reverse(rule.priority));
+            rules.sort_by_key(|rule| {
+                std::cmp::Reverse((rule.priority, rule.site.route.is_protected()))
+            });
         }
         (table, problems)
     }
 
-    /// Returns the site for a request. `host` is in lower case and has no port.
-    pub(crate) fn find(&self, host: &str, path: &str, is_secure: bool) -> Found {
-        let mut only_https = false;
-        for rules in self.rules(host) {
-            let matching = |rule: &&Rule| rule.path.as_ref().is_none_or(|it| it.matches(path));
-            for rule in rules.iter().filter(matching) {
-                match (rule.site.route.tls, is_secure) {
-                    (RouteTls::Https | RouteTls::Local, true) | (RouteTls::Http, false) => {
-                        return Found::Site(Arc::clone(&rule.site));
-                    }
-                    (RouteTls::Https | RouteTls::Local, false) => only_https = true,
-                    (RouteTls::Http, true) | (RouteTls::Passthrough, _) => {}
+    /// Returns the site for a request.
+    pub(crate) fn find(&self, lookup: Lookup<'_>, spelling: Spelling) -> Found<'_> {
+        let path = for_routing(lookup.path);
+        let matches =
+            |rule: &&Rule| rule.path.as_ref().is_none_or(|it| it.matches(&path, spelling));
+        // Protected routes that match, but are for the other scheme.
+        let mut bypassed: Vec<(usize, &Rule)> = Vec::new();
+        for (level, rules) in self.rules(lookup.host).enumerate() {
+            let mut only_https = false;
+            for rule in rules.iter().filter(matches) {
+                let Some(is_secure) = rule.is_secure() else { continue };
+                if is_secure != lookup.is_secure {
+                    only_https |= is_secure;
+                    bypassed.extend(rule.guards_both_schemes().then_some((level, rule)));
+                    continue;
                 }
+                let guard = bypassed.iter().find(|(at, guard)| {
+                    (*at < level || guard.priority > rule.priority) && guard.site.is_of(&rule.site)
+                });
+                return match guard {
+                    None => Found::Site(&rule.site),
+                    Some((_, guard)) if lookup.is_secure => Found::Site(&guard.site),
+                    Some(_) => Found::OnlyHttps,
+                };
             }
             if only_https {
                 return Found::OnlyHttps;
@@ -112,10 +150,19 @@ impl Table {
         Found::Nothing
     }
 
-    /// Returns the site whose container terminates TLS for a name.
+    /// Returns true if the path of a request decides which route of a host it gets.
+    pub(crate) fn is_divided(&self, host: &str) -> bool {
+        self.rules(host).flatten().any(|rule| rule.path.is_some())
+    }
+
+    /// Returns the site whose container terminates TLS for a name, unless the name has a more specific route for HTTPS.
     pub(crate) fn passthrough(&self, host: &str) -> Option<Arc<Site>> {
-        let mut rules = self.rules(host).flatten();
-        let found = rules.find(|rule| rule.site.route.tls == RouteTls::Passthrough);
+        if !self.has_passthrough {
+            return None;
+        }
+        let has_tls = |rule: &Rule| rule.site.route.tls != RouteTls::Http;
+        let rules = self.rules(host).find(|rules| rules.iter().any(has_tls))?;
+        let found = rules.iter().find(|rule| rule.site.route.tls == RouteTls::Passthrough);
         found.map(|rule| Arc::clone(&rule.site))
     }
 
@@ -128,8 +175,7 @@ impl Table {
 
     /// Returns the present state of a site, which may have other replicas or settings now.
     pub(crate) fn again(&self, site: &Site) -> Option<Arc<Site>> {
-        let same = |other: &&Arc<Site>| (&other.app, &other.service) == (&site.app, &site.service);
-        let mut all = self.sites().filter(same);
+        let mut all = self.sites().filter(|other| other.is_of(site));
         let exact = all.clone().find(|other| other.route == site.route);
         exact.or_else(|| all.next()).cloned()
     }
@@ -149,7 +195,36 @@ impl Table {
     }
 }
 
+impl Rule {
+    /// Returns whether it is for HTTPS or for HTTP. `None` if the container terminates TLS.
+    fn is_secure(&self) -> Option<bool> {
+        match self.site.route.tls {
+            RouteTls::Https | RouteTls::Local => Some(true),
+            RouteTls::Http => Some(false),
+            RouteTls::Passthrough => None,
+        }
+    }
+
+    /// Returns true if a less specific route of the same service must not serve its paths over the other scheme.
+    fn guards_both_schemes(&self) -> bool {
+        let route = &self.site.route;
+        route.origin == RouteOrigin::Extension
+            && route.is_protected()
+            && route.filters.redirect.is_none()
+    }
+}
+
 impl Site {
+    /// Returns true if a client is a proxy that may speak for others.
+    pub(crate) fn trusts(&self, client: IpAddr) -> bool {
+        self.route.filters.trusted.iter().any(|net| net.contains(&client))
+    }
+
+    /// Returns true if another site leads to the same service.
+    fn is_of(&self, other: &Self) -> bool {
+        (&self.app, &self.service) == (&other.app, &other.service)
+    }
+
     fn new(from: SiteRoute, counters: &AllCounters, problems: &mut Vec<String>) -> Self {
         let SiteRoute { app, service, route, replicas, sleeps, others } = from;
         let mut headers = |all: &std::collections::BTreeMap<String, String>| {
@@ -208,7 +283,8 @@ mod tests {
     fn found(table: &Table, url: &str) -> String {
         let (scheme, rest) = url.split_once("://").unwrap();
         let (host, path) = rest.split_once('/').unwrap();
-        match table.find(host, &format!("/{path}"), scheme == "https") {
+        let lookup = Lookup { host, path: &format!("/{path}"), is_secure: scheme == "https" };
+        match table.find(lookup, Spelling::Exact) {
             Found::Site(site) => site.service.to_string(),
             Found::OnlyHttps => "https".to_owned(),
             Found::Nothing => "-".to_owned(),
@@ -269,5 +345,15 @@ mod tests {
         assert!(table.has_passthrough && table.passthrough("db.example").is_some());
         assert!(table.passthrough("a.example").is_none());
         assert_eq!(found(&table, "https://db.example/"), "-");
+    }
+
+    #[test]
+    fn wildcard_passthrough_does_not_capture_a_name_with_its_own_route() {
+        let table = table(vec![
+            ("db", route("*.example", &[], RouteTls::Passthrough)),
+            ("admin", route("admin.example", &[], RouteTls::Https)),
+        ]);
+        assert!(table.passthrough("db.example").is_some());
+        assert!(table.passthrough("admin.example").is_none());
     }
 }

@@ -1,5 +1,7 @@
 //! The ingress with real clients and replicas on loopback.
 
+mod protection;
+
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
@@ -49,14 +51,8 @@ impl Bench {
     }
 
     fn serve(&self, routes: Vec<(Route, &[SocketAddr])>) {
-        let routes = routes.into_iter().enumerate().map(|(n, (route, replicas))| SiteRoute {
-            app: "shop".into(),
-            service: format!("s{n}").as_str().into(),
-            route: Route { hosts: [HOST.to_owned()].into(), ..route },
-            replicas: numbered(replicas),
-            sleeps: false,
-            others: BTreeMap::new(),
-        });
+        let routes = routes.into_iter().enumerate();
+        let routes = routes.map(|(n, (route, replicas))| site(&format!("s{n}"), route, replicas));
         self.order(Order::Serve(Sites { routes: routes.collect() }));
     }
 
@@ -77,6 +73,21 @@ impl Bench {
         let client = rustls::ClientConnection::new(config, HOST.try_into().unwrap()).unwrap();
         let stream = TcpStream::connect(self.https).unwrap();
         exchange(&mut rustls::StreamOwned::new(client, stream), text)
+    }
+}
+
+/// Returns a route of a service. Without host names, it is for [`HOST`].
+fn site(service: &str, mut route: Route, replicas: &[SocketAddr]) -> SiteRoute {
+    if route.hosts.is_empty() {
+        route.hosts.insert(HOST.to_owned());
+    }
+    SiteRoute {
+        app: "shop".into(),
+        service: service.into(),
+        route,
+        replicas: numbered(replicas),
+        sleeps: false,
+        others: BTreeMap::new(),
     }
 }
 

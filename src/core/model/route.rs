@@ -52,6 +52,19 @@ impl Route {
         all.map(|(host, path)| format!("{scheme}{host}{path}")).collect()
     }
 
+    /// Returns true if some requests that it matches never reach the container.
+    pub fn is_protected(&self) -> bool {
+        let Filters { redirect, clients, users, forward_auth, .. } = &self.filters;
+        redirect.is_some() || !clients.is_empty() || !users.is_empty() || forward_auth.is_some()
+    }
+
+    /// Returns true if it admits the same clients as another route.
+    pub fn protects_like(&self, other: &Self) -> bool {
+        let (own, other) = (&self.filters, &other.filters);
+        (&own.redirect, &own.clients, &own.trusted, &own.users, &own.forward_auth)
+            == (&other.redirect, &other.clients, &other.trusted, &other.users, &other.forward_auth)
+    }
+
     /// Returns its priority for requests that match this path.
     pub fn priority_of(&self, path: Option<&PathMatch>) -> u32 {
         let length = path.map_or(0, |path| path.text().len());
@@ -110,7 +123,8 @@ pub enum Upstream {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RouteTls {
-    /// With HTTPS. Requests over HTTP are redirected, unless another route of the same host accepts them.
+    /// With HTTPS. Requests over HTTP are redirected, unless a route for HTTP matches them and does not bypass
+    /// the protection of this one.
     #[default]
     Https,
     /// The same with a certificate of the cluster's own authority, for names that the public DNS does not know.

@@ -1,0 +1,35 @@
+//! Detects requests that a backend could read as one for a path with other protection.
+
+use muster_core::model::Route;
+
+use crate::path::{escapes_root, is_plain, readings};
+use crate::rewrite::split;
+use crate::table::{Found, Lookup, Spelling, Table};
+
+/// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
+/// other credentials or would not be served at all.
+pub(crate) fn is_ambiguous(table: &Table, lookup: Lookup<'_>, route: &Route) -> bool {
+    let path = lookup.path;
+    let (removed, rest) = split(route, path);
+    let is_rewritten = !removed.is_empty() || !route.filters.add_prefix.is_empty();
+    let is_divided = table.is_divided(lookup.host);
+    if !is_divided && !is_rewritten {
+        return false;
+    }
+    let differs = |path: &str, spelling| match table.find(Lookup { path, ..lookup }, spelling) {
+        Found::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
+        Found::OnlyHttps | Found::Nothing => true,
+    };
+    if is_plain(path) {
+        return is_divided && differs(path, Spelling::Lenient);
+    }
+    let is_unsafe = |path: &str| differs(path, Spelling::Exact) || differs(path, Spelling::Lenient);
+    if is_divided && readings(path).is_none_or(|all| all.iter().any(|path| is_unsafe(path))) {
+        return true;
+    }
+    // The backend only sees the rest, so `..` in it can leave the prefix that the route confines it to.
+    let leaves_prefix = |rest: &String| escapes_root(rest) || is_unsafe(&[removed, rest].concat());
+    is_rewritten
+        && !rest.is_empty()
+        && readings(rest).is_none_or(|all| all.iter().any(leaves_prefix))
+}

@@ -1,0 +1,169 @@
+//! A protected route stays protected, however a client spells the request.
+
+use super::*;
+
+/// The password is `open sesame`.
+const ANNA: &str = "anna:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
+const CREDENTIALS: &str = "Authorization: Basic YW5uYTpvcGVuIHNlc2FtZQ==";
+
+fn below(path: &str, filters: Filters) -> Route {
+    Route { paths: vec![PathMatch::Prefix(path.to_owned())], filters, ..http() }
+}
+
+fn password() -> Filters {
+    Filters { users: vec![ANNA.to_owned()], ..Filters::default() }
+}
+
+fn with_header(request: &str, header: &str) -> String {
+    request.replace("Connection", &format!("{header}\r\nConnection"))
+}
+
+impl Bench {
+    /// Serves all routes with one replica of one service.
+    fn with_service(routes: Vec<Route>) -> Self {
+        let (bench, (replica, _)) = (Self::new(), replica());
+        let routes = routes.into_iter().map(|route| site("web", route, &[replica]));
+        bench.order(Order::Serve(Sites { routes: routes.collect() }));
+        bench
+    }
+
+    /// Checks for each path the status of the response, or else the path that the replica got.
+    #[track_caller]
+    fn check(&self, cases: &[(&str, &str)]) {
+        for (path, expected) in cases {
+            assert_eq!(outcome(&self.raw(&get(path))), *expected, "{path}");
+        }
+    }
+}
+
+/// Returns the path that the replica got, or the status if it was not asked.
+fn outcome(response: &str) -> &str {
+    match response.split_once("\r\n\r\nGET ") {
+        Some((_, request)) => request.split(' ').next().unwrap(),
+        None => &response[9..12],
+    }
+}
+
+#[test]
+fn every_spelling_of_a_protected_path_is_refused() {
+    let lan = Filters { clients: ["192.0.2.0/24".parse().unwrap()].into(), ..Filters::default() };
+    let login =
+        Route { paths: vec![PathMatch::Exact("/login".to_owned())], ..below("", password()) };
+    let bench = Bench::with_service(vec![
+        http(),
+        below("/admin", password()),
+        below("/lan", lan),
+        below("/caf%c3%a9", password()),
+        below("/%40me", password()),
+        login,
+    ]);
+    bench.check(&[
+        ("/admin/", "401"),
+        ("//admin/", "401"),
+        ("/./admin/", "401"),
+        ("/x/../admin/", "401"),
+        ("/x/%2e%2e/admin/", "401"),
+        ("/%61dmin/", "401"),
+        ("http://a.example//admin", "401"),
+        ("/caf%C3%A9", "401"),
+        ("/café", "401"),
+        ("//lan/", "403"),
+        ("/admin/..%2Fx", "401"),
+        ("/admin/..%2Flan", "400"),
+        ("/admin%2F", "400"),
+        ("/x/..%2fadmin/", "400"),
+        ("/x\\..\\admin", "400"),
+        ("/admin;x/", "400"),
+        ("/x/..;/admin", "400"),
+        ("/%2561dmin", "400"),
+        ("/admin%00", "400"),
+        ("/ADMIN/", "400"),
+        ("/x/..%2FAdmin", "400"),
+        ("/@me", "400"),
+        ("/login/", "400"),
+        ("/%u0061dmin", "400"),
+    ]);
+    let signed_in = bench.raw(&with_header(&get("//x/../%61dmin/?a=/../b"), CREDENTIALS));
+    assert_eq!(outcome(&signed_in), "/admin/?a=/../b");
+}
+
+#[test]
+fn encoded_slashes_and_parameters_reach_the_backend_unchanged() {
+    let paths = [
+        "/api/v4/projects/group%2Fproject/repository/files/src%2Fmain.rs",
+        "/@scope%2Fname",
+        "/api/queues/%2F/jobs",
+        "/shop;jsessionid=1",
+        "/100%25%20sure",
+        "/Administrator",
+    ];
+    let bench = Bench::with_service(vec![http(), below("/admin", password())]);
+    bench.check(&paths.map(|path| (path, path)));
+    let undivided = Bench::with_service(vec![http()]);
+    undivided.check(&[("/x/..%2Fadmin", "/x/..%2Fadmin")]);
+}
+
+#[test]
+fn open_path_gives_no_access_to_the_rest_of_the_backend() {
+    let public = || below("/public", Filters::default());
+    let cases = [("/public/a%2Fb", "/public/a%2Fb"), ("/public/..%2Fsecret", "400")];
+    Bench::with_service(vec![public()]).check(&cases);
+    Bench::with_service(vec![public(), Route { filters: password(), ..http() }]).check(&cases);
+}
+
+#[test]
+fn rewritten_path_cannot_leave_its_prefix() {
+    let strip = |filters| Filters { strip_prefixes: vec!["/api".to_owned()], ..filters };
+    let routes = vec![
+        http(),
+        below("/api", strip(Filters::default())),
+        below("/api/admin", strip(password())),
+    ];
+    Bench::with_service(routes).check(&[
+        ("/api/a%2Fb", "/a%2Fb"),
+        ("/api//admin", "401"),
+        ("/api/..%2Fadmin", "400"),
+        ("/api/\\host/admin", "400"),
+    ]);
+    let filters = Filters { add_prefix: "/public".to_owned(), ..Filters::default() };
+    Bench::with_service(vec![Route { filters, ..http() }])
+        .check(&[("/../secret", "/public/secret"), ("/..%2Fsecret", "400")]);
+}
+
+#[test]
+fn other_scheme_does_not_bypass_a_protected_path() {
+    let secure = Route { tls: RouteTls::Https, ..below("/admin", password()) };
+    Bench::with_service(vec![http(), secure]).check(&[("/admin", "308"), ("/x", "/x")]);
+    let bench = Bench::with_service(vec![Route::default(), below("/admin", password())]);
+    assert_eq!(outcome(&bench.secure(&get("/admin"))), "401");
+}
+
+#[test]
+fn host_header_decides_regardless_of_its_spelling_and_the_tls_name() {
+    let named = |host: &str, route| Route { hosts: [host.to_owned()].into(), ..route };
+    let bench = Bench::with_service(vec![
+        named("*.example", Route::default()),
+        named("admin.example", Route { filters: password(), ..Route::default() }),
+        named("db.example", Route { tls: RouteTls::Passthrough, ..Route::default() }),
+    ]);
+    for (host, status) in [
+        ("admin.example", "401"),
+        ("ADMIN.example.:443", "401"),
+        ("a.example:1@admin.example", "400"),
+        ("db.example", "421"),
+    ] {
+        assert_eq!(outcome(&bench.secure(&get("/").replace(HOST, host))), status, "{host}");
+    }
+    let response = bench.secure(&get("https://b.example/").replace(HOST, "admin.example"));
+    assert!(response.contains("\r\nhost: b.example\r\n"), "{response}");
+    assert!(!response.contains("admin.example"), "{response}");
+}
+
+#[test]
+fn headers_cannot_name_another_path_or_open_a_tunnel() {
+    let bench = Bench::with_service(vec![http(), below("/admin", password())]);
+    let request = with_header(&get("/"), "X-Original-URL: /admin\r\nUpgrade: h2c");
+    let response = bench.raw(&request.replace("close", "close, upgrade"));
+    assert_eq!(outcome(&response), "/");
+    assert!(!response.contains("/admin") && !response.contains("h2c"), "{response}");
+}
