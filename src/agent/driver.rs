@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
@@ -22,11 +23,14 @@ use super::rpc::encode;
 use crate::docker::Engine;
 use crate::logic::core::{Core, Effect, Event};
 use crate::logic::host_autoscaler::{Ask, Reply};
-use crate::logic::operation::{Operation, OperationId};
+use crate::logic::operation::{Failure, Operation, OperationId};
 use crate::logic::quarantine::{self, Suspect, attempt};
 use crate::model::{HostId, NameTable, NetworkIntent, StoreWrite};
 use crate::supervisor::Supervisor;
 use crate::swarm::{Durability, Store, Transport, knock};
+
+/// Maximum time that the start of a container waits for the first firewall rules.
+const FIREWALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The components that execute the core's effects.
 #[derive(Debug)]
@@ -41,6 +45,8 @@ pub(super) struct Hands<E> {
     pub(super) transport: Transport,
     /// Receives the desired network configuration.
     pub(super) network: watch::Sender<Option<NetworkIntent>>,
+    /// Whether the firewall rules were applied since the agent started.
+    pub(super) has_firewall: watch::Receiver<bool>,
     /// Receives the names for the DNS resolver.
     pub(super) names: watch::Sender<Arc<NameTable>>,
     /// Id of this host.
@@ -223,10 +229,14 @@ impl<E: Engine> Hands<E> {
     fn execute(&self, id: OperationId, operation: Operation, core: CoreHandle) {
         let executor = Arc::clone(&self.executor);
         let observer = self.observer.clone();
+        let has_firewall = self.has_firewall.clone();
         tracing::debug!(?operation, "operation");
         self.supervisor.spawn_until_stop("operation", async move {
             let progress = Progress { id, core: core.clone() };
-            let result = executor.execute(operation, &progress).await;
+            let result = match await_firewall(has_firewall, &operation).await {
+                Ok(()) => executor.execute(operation, &progress).await,
+                Err(failure) => Err(failure),
+            };
             if let Err(failure) = &result {
                 tracing::warn!(reason = failure.reason, "operation failed");
             }
@@ -238,4 +248,21 @@ impl<E: Engine> Hands<E> {
             core.event(Event::Finished(id, result)).await;
         });
     }
+}
+
+/// Delays an operation that starts a container until the firewall rules exist. After a reboot there are none, and Docker
+/// does not protect our bridges.
+async fn await_firewall(
+    mut has_firewall: watch::Receiver<bool>,
+    operation: &Operation,
+) -> Result<(), Failure> {
+    if !matches!(operation, Operation::Run(_) | Operation::Start { .. }) {
+        return Ok(());
+    }
+    let applied = tokio::time::timeout(FIREWALL_TIMEOUT, has_firewall.wait_for(|has| *has)).await;
+    if applied.is_ok_and(|applied| applied.is_ok()) {
+        return Ok(());
+    }
+    let reason = "the firewall rules of this host could not be applied; see the log of its agent";
+    Err(Failure::from(reason.to_owned()))
 }

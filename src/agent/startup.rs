@@ -102,6 +102,7 @@ pub(super) fn start<E: Engine>(
     }
     let (observer, requests) = observer::channel();
     let (network, intents) = watch::channel(None);
+    let (firewall, has_firewall) = watch::channel(false);
     let (names, tables) = watch::channel(Arc::<NameTable>::default());
     let (gone, removed) = watch::channel(false);
     let (provide, asks) = mpsc::channel(provider::QUEUE);
@@ -133,6 +134,7 @@ pub(super) fn start<E: Engine>(
         observer: observer.clone(),
         transport: transport.clone(),
         network,
+        has_firewall,
         names,
         host: identity.host().clone(),
         counts: Arc::clone(&counts),
@@ -185,7 +187,8 @@ pub(super) fn start<E: Engine>(
     );
     let reporting = ingress.clone().report_problems(core.clone());
     supervisor.spawn_until_stop("ingress problems", reporting);
-    supervisor.spawn_until_stop("in place", tell_applied(applied, ingress.clone(), core.clone()));
+    let telling = tell_applied(applied, firewall, ingress.clone(), core.clone());
+    supervisor.spawn_until_stop("in place", telling);
     let resolver = resolver::start(settings.pool, settings.subnet, tables, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
@@ -254,12 +257,14 @@ pub(super) fn start<E: Engine>(
 /// Reports to the core which network configuration is applied.
 async fn tell_applied(
     mut applied: watch::Receiver<Option<Applied>>,
+    firewall: watch::Sender<bool>,
     ingress: Ingress,
     core: CoreHandle,
 ) {
     while applied.changed().await.is_ok() {
         let now = applied.borrow_and_update().clone();
         if let Some(Applied { intent, own_addresses }) = now {
+            firewall.send_replace(true);
             // A container that stops must have disappeared from here, too.
             if let Err(reason) = ingress.serve(&intent).await {
                 tracing::warn!(reason, "web addresses are not up to date");

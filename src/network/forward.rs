@@ -3,6 +3,8 @@
 //!
 //! They accept packets between containers of the cluster, and from outside to published ports. Our own table decides
 //! earlier which containers may reach each other and which may leave the cluster (see [`ruleset`](super::ruleset)).
+//! The last rule drops other connections into our bridges, as Docker does for its own. So they stay closed if another
+//! program deletes our table.
 
 use super::{BRIDGE_PREFIX, NetworkError, nft, program};
 use crate::overlay::DEVICE as TUN;
@@ -124,6 +126,9 @@ fn chain(intent: &NetworkIntent, family: Family) -> String {
     for rule in rules {
         text.push_str(&format!("-A {CHAIN} {rule} -j ACCEPT\n"));
     }
+    text.push_str(&format!(
+        "-A {CHAIN} ! -i {bridge} -o {bridge} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP\n"
+    ));
     text.push_str("COMMIT\n");
     text
 }

@@ -2,14 +2,14 @@
 //! the result. Makes no decisions and knows nothing about apps.
 //!
 //! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with [`spread`] for
-//! load balancing and [`senders`] for containers on several networks), and [`nft`] applies them. [`clients`] preserves
-//! the address of clients outside the cluster. [`forward`] handles firewalls that drop forwarded packets. [`device`],
-//! [`routes`] and [`sysctl`] set up the kernel. [`published`] reserves published ports, and [`listeners`] finds out
-//! which program uses one (both use [`sockets`]). [`ipv6`] sets up IPv6 for containers, and [`relay`] handles the other
-//! IPv6 connections. [`conntrack`] deletes entries for removed endpoints, and [`refusals`] lets clients retry another
-//! endpoint. [`counters`] counts connections. [`mod@probe`] tests whether packets reach another host. [`netlink`] and
-//! [`program`] are the interfaces to the kernel. [`local`] reads this host's addresses, and [`port_mapping`] talks to
-//! its router.
+//! load balancing, [`senders`] for containers on several networks and [`guard`] for packets from the wrong place), and
+//! [`nft`] applies them. [`clients`] preserves the address of clients outside the cluster. [`forward`] handles
+//! firewalls that drop forwarded packets. [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`]
+//! reserves published ports, and [`listeners`] finds out which program uses one (both use [`sockets`]). [`ipv6`] sets
+//! up IPv6 for containers, and [`relay`] handles the other IPv6 connections. [`conntrack`] deletes entries for removed
+//! endpoints, and [`refusals`] lets clients retry another endpoint. [`counters`] counts connections. [`mod@probe`]
+//! tests whether packets reach another host. [`netlink`] and [`program`] are the interfaces to the kernel. [`local`]
+//! reads this host's addresses, and [`port_mapping`] talks to its router.
 //!
 //! Except for [`relay`], everything keeps working while the agent is stopped: rules and routes stay, so a restart does
 //! not interrupt connections. Only [`remove_all`] deletes them.
@@ -19,6 +19,7 @@ mod conntrack;
 mod counters;
 mod device;
 mod forward;
+mod guard;
 mod ipv6;
 mod listeners;
 mod local;

@@ -1,8 +1,8 @@
 //! Generates the nftables table for an intent. Pure.
 //!
 //! The chains, in the order in which a packet meets them:
-//! - `source_guard` drops packets with forged addresses from outside: to 127.0.0.0/8, or with the source address of a
-//!   container of this host (with tunnels: of any host).
+//! - `source_guard` drops packets from outside that are addressed to the pool or to 127.0.0.0/8, or have the source
+//!   address of a container. `container_guard` drops those of containers that use a foreign address. See [`guard`].
 //! - `nat_prerouting` (for received packets) and `nat_output` (for packets from this host) choose the endpoint of a new
 //!   connection: by service address, or by published port if it is for an address of this host. Both run before
 //!   Docker's chains (-100). Containers also reach a service by the static address in its Compose file. Only containers
@@ -12,8 +12,9 @@
 //!   table was being replaced, as the kernel does not switch all chains and maps at the same instant. It is dropped, so
 //!   that the sender repeats it.
 //! - The first refusal by a replica is dropped if another replica is available; see [`refusals`].
-//! - `between_containers` rejects connections between containers that share no network, on this host and on others,
-//!   unless they use a published port. See [`senders`] for containers on several networks.
+//! - `into_pool` drops every packet for a container that no rule allows. `between_containers` rejects connections
+//!   between containers that share no network, on this host and on others, unless they use a published port. See
+//!   [`senders`] for containers on several networks.
 //! - `nat_clients` preserves the address of clients outside the cluster; see [`clients`].
 //! - `nat_postrouting` rewrites the source address where the reply would take another path or the receiver would not
 //!   know the sender, and masquerades packets that leave the pool.
@@ -35,7 +36,7 @@ use super::senders::{self, Joined};
 use super::spread::{port_rules, service_rules};
 use super::sysctl::Bridged;
 use super::table::{Port, Ruleset, Table};
-use super::{BRIDGE_PREFIX, DEVICE, clients, refusals};
+use super::{BRIDGE_PREFIX, DEVICE, clients, guard, refusals};
 use crate::overlay::DEVICE as TUN;
 use muster_core::logic::addresses::{resolver_address, service_range};
 use muster_core::model::{NetworkIntent, Published};
@@ -81,6 +82,7 @@ pub(super) fn ruleset(intent: &NetworkIntent, tunnels: Option<u16>, bridged: Bri
     let joined = senders::joined(intent);
     sets_of_senders(&mut table, intent, &joined);
     refusals::prepare(&mut table, intent, &ports);
+    guards(&mut table, intent, tunnels.is_some());
     let here = tunnels.map(|_| intent.subnet);
     if tunnels.is_some() {
         // The agent is running while it applies this table.
@@ -255,11 +257,9 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
     table.chain("nat_postrouting", Some("type nat hook postrouting priority 90"), &rules);
 }
 
-fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>) {
-    let subnet = intent.subnet;
-    let resolver = resolver_address(subnet);
-    let services = service_range(intent.pool);
-    let mut guard = vec![
+fn guards(table: &mut Table, intent: &NetworkIntent, has_tunnels: bool) {
+    let (pool, subnet) = (intent.pool, intent.subnet);
+    let mut rules = vec![
         "iifname != \"lo\" ip daddr 127.0.0.0/8 drop".to_owned(),
         format!(
             "iifname != \"lo\" iifname != \"{BRIDGE_PREFIX}*\" iifname != \"{DEVICE}\" \
@@ -268,15 +268,43 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
         // Packets with the address of a host are accepted by every network.
         format!("iifname \"{BRIDGE_PREFIX}*\" ip saddr @host_addresses drop"),
     ];
-    if tunnels.is_some() {
-        // Packets of other hosts only arrive through tunnels, so unencrypted ones are forged.
-        guard.push(format!(
-            "iifname != {{ \"lo\", \"{DEVICE}\", \"{TUN}\" }} iifname != \"{BRIDGE_PREFIX}*\" \
-             ip saddr {} drop",
-            intent.pool
-        ));
-    }
-    table.chain("source_guard", Some("type filter hook prerouting priority -300"), &guard);
+    rules.extend(guard::from_outside(pool.into(), has_tunnels));
+    table.chain("source_guard", Some("type filter hook prerouting priority -300"), &rules);
+    let destinations = [pool.to_string(), "@fixed_addresses".to_owned()];
+    let multihomed = senders::multihomed(intent).into_iter().map(ToString::to_string);
+    guard::from_containers(table, pool.into(), &destinations, multihomed);
+}
+
+/// Adds the chains that decide who may reach a container.
+fn access_chains(table: &mut Table, intent: &NetworkIntent) {
+    let pool = intent.pool;
+    let into_pool = [
+        "ct state related return".to_owned(),
+        "ip saddr . ip daddr @same_network return".to_owned(),
+        "ip saddr @host_addresses return".to_owned(),
+        // Published ports.
+        format!("ct status dnat ct original ip daddr != {pool} return"),
+        format!("ct state new ip saddr {pool} goto between_containers"),
+        // A client of a port that another host publishes.
+        format!("ip saddr != {pool} iifname \"{TUN}\" return"),
+        // `container_guard` has checked that it stays on its bridge.
+        format!("ip saddr != {pool} iifname \"{BRIDGE_PREFIX}*\" return"),
+        "drop".to_owned(),
+    ];
+    table.chain("into_pool", None, &into_pool);
+    let between = [
+        "ip daddr vmap @entry_chains",
+        // The map contains it, unless the table is being replaced.
+        "ip daddr @joined_blocks drop",
+        "goto refuse_sender",
+    ];
+    table.chain("between_containers", None, &between.map(str::to_owned));
+}
+
+fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>) {
+    let (pool, subnet) = (intent.pool, intent.subnet);
+    let resolver = resolver_address(subnet);
+    let services = service_range(pool);
     table.chain(
         "refuse_connection",
         None,
@@ -305,17 +333,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
             "reject with icmp type net-unreachable".to_owned(),
         ],
     );
-    let pool = intent.pool;
-    let between = [
-        "ip saddr . ip daddr @same_network return".to_owned(),
-        "ip saddr @host_addresses return".to_owned(),
-        format!("ct status dnat ct original ip daddr != {pool} return"),
-        "ip daddr vmap @entry_chains".to_owned(),
-        // The map contains it, unless the table is being replaced.
-        "ip daddr @joined_blocks drop".to_owned(),
-        "goto refuse_sender".to_owned(),
-    ];
-    table.chain("between_containers", None, &between);
+    access_chains(table, intent);
     let refuse = [
         "ip daddr @services_served drop".to_owned(),
         format!("ip daddr {services} jump refuse_connection"),
@@ -336,7 +354,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
     forward.extend_from_slice(&refuse);
     forward.push("ip saddr . ip daddr @fixed_served drop".to_owned());
     forward.push("ip saddr . ip daddr @fixed_all jump refuse_connection".to_owned());
-    forward.push(format!("ct state new ip saddr {pool} ip daddr {pool} jump between_containers"));
+    forward.push(format!("ip daddr {pool} jump into_pool"));
     // The container has just started and may be on that network. Otherwise the packet would leave the pool, and
     // conntrack would keep sending the connection there.
     forward.push(format!(

@@ -54,6 +54,11 @@ pub(super) fn together(intent: &NetworkIntent) -> BTreeSet<(Ipv4Net, Ipv4Net)> {
     together
 }
 
+/// Returns the addresses of the containers of this host that are on several networks.
+pub(super) fn multihomed(intent: &NetworkIntent) -> BTreeSet<&Ipv4Addr> {
+    intent.containers.iter().filter(|all| all.len() > 1).flatten().collect()
+}
+
 /// Returns all addresses of the container with `address`.
 pub(super) fn addresses_beside(intent: &NetworkIntent, address: Ipv4Addr) -> BTreeSet<Ipv4Addr> {
     let mut containers = intent.containers.iter();

@@ -191,12 +191,22 @@ impl Lab {
 
     /// The socket of a host's Docker as seen from the machine.
     pub(crate) fn docker_socket(&self, host: &str) -> (PathBuf, String) {
+        let root = self.root(host);
+        let socket = format!("unix://{root}/run/docker.sock");
+        (root.into(), socket)
+    }
+
+    /// Returns the network namespace of a process in a host, as seen from the machine.
+    pub(crate) fn network_namespace(&self, host: &str, process: &str) -> PathBuf {
+        format!("{}/proc/{process}/ns/net", self.root(host)).into()
+    }
+
+    /// Returns the root folder of a host, as seen from the machine.
+    fn root(&self, host: &str) -> String {
         let status = self.control(&["status"]);
         let line = status.lines().find(|line| line.starts_with(&format!("{host} ")));
         let init = line.and_then(|line| line.split(' ').nth(3)).expect("the host is up");
-        let root = format!("/proc/{init}/root");
-        let socket = format!("unix://{root}/run/docker.sock");
-        (root.into(), socket)
+        format!("/proc/{init}/root")
     }
 
     /// A folder of the machine that every host sees, for what a test writes.

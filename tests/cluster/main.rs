@@ -44,6 +44,7 @@ mod ports;
 mod project_files;
 mod projects;
 mod prometheus;
+mod reachability;
 mod registries;
 mod reload;
 mod repositories;

@@ -52,14 +52,16 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
 /// See [`NetworkIntent::ipv6`].
 pub(super) fn ipv6_addresses(view: &ClusterView<'_>) -> BTreeMap<Ipv4Addr, Ipv6Addr> {
     let mut all = BTreeMap::new();
-    if !view.hosts.get(view.me).is_some_and(|me| me.facts.ipv6) {
-        return all;
-    }
+    let Some(me) = view.hosts.get(view.me).filter(|me| me.facts.ipv6) else { return all };
     for plan in view.plans.values() {
         let Some(revision) = view.state.revision(&plan.app, &plan.revision) else { continue };
         let has_ipv6 = |network| revision.networks.get(network).is_some_and(|spec| spec.ipv6);
         let services = plan.addresses.iter().filter(|item| has_ipv6(&item.network));
         all.extend(services.map(|item| (item.address, ipv6_address(item.address))));
+        // The rules must exist before the first container, also on a network without service addresses.
+        let blocks = me.facts.blocks.iter().filter(|b| b.app == plan.app && has_ipv6(&b.network));
+        let starts = blocks.map(|block| block.subnet.network());
+        all.extend(starts.map(|start| (start, ipv6_address(start))));
     }
     // Replicas on a dead host may still be endpoints.
     let statuses = view.state.facts().filter_map(|(_, _, fact)| fact.as_replicas());

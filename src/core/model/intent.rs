@@ -37,7 +37,8 @@ pub struct NetworkIntent {
     pub ways_out: BTreeSet<Ipv4Net>,
     /// Former resolver addresses of this host, which older containers still use.
     pub former_resolvers: BTreeSet<Ipv4Addr>,
-    /// The IPv6 addresses of containers and services, by their IPv4 address. Empty if this host needs no IPv6 setup.
+    /// The IPv6 addresses of containers, services and this host's blocks, by their IPv4 address. Empty if this host
+    /// needs no IPv6 setup.
     pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// Web addresses of all apps.
     pub sites: Sites,

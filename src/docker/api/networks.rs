@@ -32,7 +32,8 @@ const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 
 /// Bridge driver option: whether packets from other hosts may be sent directly to a container's address. By default,
-/// Docker drops them before our rules apply, which decide who may reach a container.
+/// Docker drops them before our rules apply. This mode accepts them from anywhere, so only our rules keep out machines
+/// that are not in the cluster (`network::guard`).
 const GATEWAY: (&str, &str) = ("com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected");
 /// The same for IPv6.
 const GATEWAY_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";

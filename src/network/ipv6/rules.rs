@@ -11,7 +11,7 @@ use crate::overlay::DEVICE as TUN;
 use crate::spread::spread;
 use crate::sysctl::Bridged;
 use crate::table::{Ruleset, Table};
-use crate::{BRIDGE_PREFIX, clients, nft, senders};
+use crate::{BRIDGE_PREFIX, clients, guard, nft, senders};
 use muster_core::model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
 
 const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";
@@ -150,10 +150,10 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
 
 fn filter_chains(table: &mut Table, intent: &NetworkIntent) {
     let (pool, subnet) = (ipv6_range(intent.pool), ipv6_range(intent.subnet));
-    let guard = format!(
-        "iifname != {{ \"lo\", \"{TUN}\" }} iifname != \"{BRIDGE_PREFIX}*\" ip6 saddr {pool} drop"
-    );
-    table.chain("source_guard", Some("type filter hook prerouting priority -300"), &[guard]);
+    let outside = guard::from_outside(pool.into(), true);
+    table.chain("source_guard", Some("type filter hook prerouting priority -300"), &outside);
+    let multihomed = ipv6(intent, senders::multihomed(intent)).map(ToString::to_string);
+    guard::from_containers(table, pool.into(), &[pool.to_string()], multihomed);
     let refuse = [
         // The container has just started, and its networks are not known yet.
         format!("ip6 saddr {subnet} ip6 saddr != @local_containers drop"),
@@ -161,25 +161,27 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent) {
         "reject with icmpv6 type no-route".to_owned(),
     ];
     table.chain("refuse_sender", None, &refuse);
-    let between = [
-        "ip6 saddr . ip6 daddr != @sets_filled drop",
-        "ip6 saddr . ip6 daddr @same_network return",
-        "ip6 saddr . ip6 daddr @other_networks return",
-        "goto refuse_sender",
+    let into_pool = [
+        // Published ports.
+        format!("ct status dnat ct original ip6 daddr != {pool} return"),
+        // A client of a port that another host publishes.
+        format!("ip6 saddr != {pool} iifname \"{TUN}\" return"),
+        // `container_guard` has checked that it stays on its bridge.
+        format!("ip6 saddr != {pool} iifname \"{BRIDGE_PREFIX}*\" return"),
+        "ip6 saddr . ip6 daddr != @sets_filled drop".to_owned(),
+        "ip6 saddr . ip6 daddr @same_network return".to_owned(),
+        "ip6 saddr . ip6 daddr @other_networks return".to_owned(),
+        "ct state new goto refuse_sender".to_owned(),
+        "drop".to_owned(),
     ];
-    table.chain("between_containers", None, &between.map(str::to_owned));
+    table.chain("into_pool", None, &into_pool);
     let forward = [
         format!(
             "oifname \"{TUN}\" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
         ),
         // Neighbour discovery is untracked.
         "ct state established,related,untracked accept".to_owned(),
-        format!("ct state new ip6 saddr {pool} ip6 daddr {pool} jump between_containers"),
-        // Outside clients only reach published ports. Older versions of Docker do not filter IPv6.
-        format!(
-            "ip6 daddr {pool} ip6 saddr != {{ {pool}, fe80::/10 }} iifname != \"{TUN}\" \
-             ct status & dnat == 0 drop"
-        ),
+        format!("ip6 daddr {pool} jump into_pool"),
         format!(
             "ip6 saddr {subnet} ip6 saddr != @ways_out ip6 daddr != {{ {pool}, {ON_LINK} }} \
              goto refuse_sender"
