@@ -1,5 +1,7 @@
 //! Detects requests that a backend could read as one for a path with other protection.
 
+use std::borrow::Cow;
+
 use muster_core::model::Route;
 
 use crate::path::{escapes_root, is_plain, readings};
@@ -7,12 +9,16 @@ use crate::rewrite::split;
 use crate::table::{Found, Lookup, Spelling, Table};
 
 /// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
-/// other credentials or would not be served at all.
-pub(crate) fn is_ambiguous(table: &Table, lookup: Lookup<'_>, route: &Route) -> bool {
+/// other credentials or would not be served at all. `is_divided` is the result of [`Table::is_divided`].
+pub(crate) fn is_ambiguous(
+    table: &Table,
+    lookup: Lookup<'_>,
+    route: &Route,
+    is_divided: bool,
+) -> bool {
     let path = lookup.path;
     let (removed, rest) = split(route, path);
     let is_rewritten = !removed.is_empty() || !route.filters.add_prefix.is_empty();
-    let is_divided = table.is_divided(lookup.host);
     if !is_divided && !is_rewritten {
         return false;
     }
@@ -20,7 +26,10 @@ pub(crate) fn is_ambiguous(table: &Table, lookup: Lookup<'_>, route: &Route) -> 
         Found::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
         Found::OnlyHttps | Found::Nothing => true,
     };
-    if is_plain(path) {
+    // Without the string prefix `/api`, the backend reads `/apiadmin` as it reads `/api/admin`.
+    let is_joined = !removed.is_empty() && !rest.is_empty() && !rest.starts_with('/');
+    let rest = if is_joined { Cow::Owned(format!("/{rest}")) } else { Cow::Borrowed(rest) };
+    if is_plain(path) && !is_joined {
         return is_divided && differs(path, Spelling::Lenient);
     }
     let is_unsafe = |path: &str| differs(path, Spelling::Exact) || differs(path, Spelling::Lenient);
@@ -31,5 +40,5 @@ pub(crate) fn is_ambiguous(table: &Table, lookup: Lookup<'_>, route: &Route) -> 
     let leaves_prefix = |rest: &String| escapes_root(rest) || is_unsafe(&[removed, rest].concat());
     is_rewritten
         && !rest.is_empty()
-        && readings(rest).is_none_or(|all| all.iter().any(leaves_prefix))
+        && readings(&rest).is_none_or(|all| all.iter().any(leaves_prefix))
 }

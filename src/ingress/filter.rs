@@ -130,9 +130,10 @@ async fn forward_auth(
     let url = HttpUrl::parse(&of.address).map_err(failed)?;
     let ask = question(&url, request);
     let place = format!("{}:{}", url.host, url.port);
-    let known = site.others.get(&place).and_then(|all| all.first()).copied();
-    let address = match known {
-        Some(address) => address,
+    let address = match site.others.get(&place) {
+        Some(replicas) => *replicas.first().ok_or_else(|| failed("no replica is ready"))?,
+        // The host's resolver knows other things by the name of a service, such as `localhost`.
+        None if !url.host.contains(['.', ':']) => return Err(failed("there is no such service")),
         None => {
             let mut found =
                 tokio::net::lookup_host(&place).await.map_err(|_| failed("no address"))?;

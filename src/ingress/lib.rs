@@ -7,8 +7,8 @@
 //! - [`server`] is the process: [`listen`] accepts connections and hands them to one [`worker`] per processor.
 //! - [`tls`] selects a certificate for each connection, and [`certificate`] parses them. [`hello`] detects connections
 //!   whose TLS a container terminates, and [`proxy_protocol`] passes the client's address to it.
-//! - A request passes through [`serve`]. [`target`] normalizes its host and [`path`], [`table`] finds its site, and
-//!   [`ambiguity`] rejects it if a backend could read it as one for another site.
+//! - A request passes through [`serve`]. [`target`] normalizes its host and [`path`], [`table`] finds its site by
+//!   [`pattern`] or [`matcher`], and [`ambiguity`] rejects it if a backend could read it as one for another site.
 //! - [`filter`] applies what the site demands, [`rewrite`] changes the path, and [`forward`] gets the response of a
 //!   replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets, and [`compress`] compresses
 //!   responses.
@@ -18,6 +18,7 @@ pub mod access;
 pub mod anybody;
 pub mod certificate;
 pub mod control;
+pub mod fuzzing;
 pub mod report;
 
 mod ambiguity;
@@ -30,6 +31,7 @@ mod headers;
 mod hello;
 mod listen;
 mod local;
+mod matcher;
 mod pages;
 mod password;
 mod path;

@@ -188,6 +188,9 @@ async fn pass<T>(
 where
     T: AsyncRead + AsyncWrite + Unpin,
 {
+    if site.route.is_protected() {
+        return Err(io::Error::other("the site is closed"));
+    }
     let _open = site.counters.open();
     let mut tried: Vec<SocketAddr> = Vec::new();
     while let Some((_, address)) = worker.pool.choose(&site.replicas, &tried) {

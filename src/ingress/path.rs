@@ -13,7 +13,7 @@ const READINGS_SIZE_MAX: usize = 256 << 10;
 const RESERVED: &[u8] = b":/?#[]@!$&'()*+,;=%";
 
 /// What some backends do to a path. They combine these in any order.
-const STEPS: [fn(&str) -> String; 9] = [
+const STEPS: [fn(&str) -> String; 10] = [
     |path| decode(path).into_owned(),
     // Windows, and parsers that follow the WHATWG URL standard.
     |path| path.replace('\\', "/"),
@@ -24,6 +24,8 @@ const STEPS: [fn(&str) -> String; 9] = [
     // A second proxy passes on the decoded path, or C code ends it at a null byte.
     |path| before(path, &['?', '#', '\0']).to_owned(),
     strip_whitespace,
+    // Windows ignores dots at the end of a file name, and so does Caddy 2.6.
+    |path| path.trim_end_matches('.').to_owned(),
     merge_slashes,
     remove_dot_segments,
     // A URL parser takes the first segment of `//host/path` for a host name.
@@ -36,7 +38,7 @@ const STEPS: [fn(&str) -> String; 9] = [
 /// Returns true if a path is normalized and all backends read it the same way, apart from letter case.
 pub(crate) fn is_plain(path: &str) -> bool {
     let mut previous = 0;
-    path.bytes().all(|byte| {
+    let has_no_special = path.bytes().all(|byte| {
         let is_special = match byte {
             b'/' | b'.' => previous == b'/',
             b'%' | b'\\' | b';' => true,
@@ -44,7 +46,13 @@ pub(crate) fn is_plain(path: &str) -> bool {
         };
         previous = byte;
         !is_special
-    })
+    });
+    has_no_special && previous != b'.'
+}
+
+/// Returns true if the last segment is `.` or `..`. Proxies disagree on whether the result ends with a slash.
+pub(crate) fn ends_with_dot_segment(path: &str) -> bool {
+    path.rsplit('/').next().is_some_and(|last| matches!(&*decode(last), "." | ".."))
 }
 
 /// Decodes unreserved characters, writes other escapes in upper case, merges slashes, and removes `.` and `..`. Returns
@@ -158,7 +166,7 @@ fn merge_slashes(path: &str) -> String {
     merged
 }
 
-/// As in Traefik and Caddy, `/a/b/..` becomes `/a`, without a trailing slash.
+/// As in Traefik, `/a/b/..` becomes `/a`, without a trailing slash.
 fn remove_dot_segments(path: &str) -> String {
     let mut kept = Vec::new();
     for segment in path.split('/').skip(1) {
@@ -221,6 +229,7 @@ mod tests {
             "/admin%00.png",
             "/admin%3Fx",
             "/admin%23x",
+            "/admin.",
             "/admin%20",
             "/admin%A0",
             "/ad%09min",

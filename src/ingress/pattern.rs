@@ -1,6 +1,6 @@
-//! Compares the path of a request with that of a route.
+//! Compares the path of a request with that of a route, by the rules of the route's origin.
 
-use muster_core::model::PathMatch;
+use muster_core::model::{PathMatch, Route, RouteOrigin};
 
 use crate::path::{decode, for_routing, normalize};
 use crate::table::Spelling;
@@ -10,36 +10,62 @@ use crate::table::Spelling;
 pub(crate) struct Pattern {
     /// In the same form as the paths of requests.
     text: String,
-    /// Without any escapes.
-    decoded: String,
-    is_prefix: bool,
+    /// For [`Spelling::Lenient`]: without escapes and a trailing slash. `None` for labels, which keep the rules of their
+    /// proxy.
+    lenient: Option<String>,
+    extent: Extent,
+    ignores_case: bool,
+}
+
+/// What may follow the text of a pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Nothing,
+    Segments,
+    Anything,
+}
+
+/// Returns true if the prefix `/api` of a route includes `/apis`. Earlier releases stored both `/api/*` and `/api*` of
+/// Caddy as `/api`, and without a rule.
+pub(crate) fn has_string_prefixes(route: &Route) -> bool {
+    route.origin == RouteOrigin::Traefik || route.rule.is_some()
 }
 
 impl Pattern {
-    /// Prepares a path.
-    pub(crate) fn new(path: &PathMatch) -> Self {
-        let normal = normalize(path.text()).unwrap_or_else(|| path.text().to_owned());
-        let is_prefix = matches!(path, PathMatch::Prefix(_));
-        let normal = if is_prefix { normal.trim_end_matches('/') } else { &normal };
-        let decoded = decode(normal).trim_end_matches('/').to_owned();
-        Self { text: for_routing(normal).into_owned(), decoded, is_prefix }
+    /// Prepares a path of a route.
+    pub(crate) fn new(path: &PathMatch, route: &Route) -> Self {
+        let extent = match path {
+            PathMatch::Exact(_) => Extent::Nothing,
+            PathMatch::Prefix(_) if has_string_prefixes(route) => Extent::Anything,
+            PathMatch::Prefix(_) => Extent::Segments,
+        };
+        // The string prefix `/.` stands for all hidden files, not for `/`.
+        let normal = (extent != Extent::Anything).then(|| normalize(path.text())).flatten();
+        let normal = normal.as_deref().unwrap_or(path.text());
+        let bare = normal.trim_end_matches('/');
+        Self {
+            text: for_routing(if extent == Extent::Segments { bare } else { normal }).into_owned(),
+            lenient: (route.origin == RouteOrigin::Extension).then(|| decode(bare).into_owned()),
+            extent,
+            ignores_case: route.origin == RouteOrigin::Caddy,
+        }
     }
 
     /// Returns true if a path in the form of [`for_routing`] matches.
     pub(crate) fn matches(&self, path: &str, spelling: Spelling) -> bool {
-        let is_lenient = spelling == Spelling::Lenient;
-        let rest = path.strip_prefix(&self.text);
-        let is_match =
-            rest.is_some_and(|rest| rest.is_empty() || self.is_prefix && rest.starts_with('/'));
-        if is_match || !is_lenient {
-            return is_match;
-        }
-        let rest = strip_prefix_ignoring_case(path, &self.decoded);
-        rest.is_some_and(|rest| matches!(rest, "" | "/") || self.is_prefix && rest.starts_with('/'))
+        let may_follow = |rest: &str| match self.extent {
+            Extent::Nothing => rest.is_empty(),
+            Extent::Segments => rest.is_empty() || rest.starts_with('/'),
+            Extent::Anything => true,
+        };
+        let lenient = self.lenient.as_ref().filter(|_| spelling == Spelling::Lenient);
+        let lenient = lenient.and_then(|text| strip_prefix(path, text, true));
+        strip_prefix(path, &self.text, self.ignores_case).is_some_and(may_follow)
+            || lenient.is_some_and(|rest| rest == "/" || may_follow(rest))
     }
 }
 
-fn strip_prefix_ignoring_case<'p>(path: &'p str, prefix: &str) -> Option<&'p str> {
+fn strip_prefix<'p>(path: &'p str, prefix: &str, ignores_case: bool) -> Option<&'p str> {
     let (start, rest) = path.split_at_checked(prefix.len())?;
-    start.eq_ignore_ascii_case(prefix).then_some(rest)
+    (start == prefix || ignores_case && start.eq_ignore_ascii_case(prefix)).then_some(rest)
 }

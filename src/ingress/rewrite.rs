@@ -1,8 +1,9 @@
 //! Removes and adds path prefixes on the way to a backend.
 
-use muster_core::model::Route;
+use muster_core::model::{Route, RouteOrigin};
 
 use crate::path::{decode, leading_escape};
+use crate::pattern::has_string_prefixes;
 
 /// Returns the path that the backend gets, or `None` if the route leaves it as it is.
 pub(crate) fn rewrite(route: &Route, path: &str) -> Option<String> {
@@ -15,19 +16,26 @@ pub(crate) fn rewrite(route: &Route, path: &str) -> Option<String> {
 /// Splits a path into the prefix that the route removes, which may be empty, and the rest.
 pub(crate) fn split<'p>(route: &Route, path: &'p str) -> (&'p str, &'p str) {
     let found = route.filters.strip_prefixes.iter().find_map(|prefix| {
-        let (removed, rest) = split_prefix(path, prefix.trim_end_matches('/'))?;
-        (rest.is_empty() || rest.starts_with('/')).then_some((removed, rest))
+        let is_string = has_string_prefixes(route);
+        let prefix = if is_string { prefix } else { prefix.trim_end_matches('/') };
+        let (removed, rest) = split_prefix(path, prefix, route.origin == RouteOrigin::Caddy)?;
+        // A slash between the two belongs to the rest.
+        let (removed, rest) = match removed.strip_suffix('/') {
+            Some(removed) => path.split_at(removed.len()),
+            None => (removed, rest),
+        };
+        (is_string || rest.is_empty() || rest.starts_with('/')).then_some((removed, rest))
     });
     found.unwrap_or(("", path))
 }
 
 /// Splits a path after a prefix, however the two encode their characters.
-fn split_prefix<'p>(path: &'p str, prefix: &str) -> Option<(&'p str, &'p str)> {
+fn split_prefix<'p>(path: &'p str, prefix: &str, ignores_case: bool) -> Option<(&'p str, &'p str)> {
     let mut end = 0;
     for expected in decode(prefix).bytes() {
         let rest = path.as_bytes().get(end..)?;
         let (byte, length) = leading_escape(rest).map_or((*rest.first()?, 1), |byte| (byte, 3));
-        if byte != expected {
+        if byte != expected && !(ignores_case && byte.eq_ignore_ascii_case(&expected)) {
             return None;
         }
         end += length;

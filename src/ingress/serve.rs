@@ -23,7 +23,7 @@ use crate::local::Local;
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::Busy;
 use crate::table::{Found, Lookup, Site, Spelling, Table};
-use crate::target;
+use crate::target::{self, Target};
 use crate::tunnel::join;
 use crate::upload::Upload;
 use crate::worker::Worker;
@@ -40,21 +40,21 @@ pub(crate) async fn serve(
     let is_secure = client.is_secure();
     let upgrade = on(&mut request);
     let (mut parts, body) = request.into_parts();
-    let host = match target::normalize(&mut parts) {
-        Ok(host) => host,
+    let target = match target::normalize(&mut parts) {
+        Ok(target) => target,
         Err(error) => return Ok(plain(StatusCode::BAD_REQUEST, &error.to_string())),
     };
-    if let Some(answer) = challenge(&worker, &parts, &host, is_secure) {
+    if let Some(answer) = challenge(&worker, &parts, &target.host, is_secure) {
         return Ok(plain(StatusCode::OK, answer.trim_end()));
     }
-    let site = match route(&worker.table(), &client, &host, &mut parts) {
+    let site = match route(&worker.table(), &client, &target, &mut parts) {
         Ok(site) => site,
         Err(refusal) => return Ok(*refusal),
     };
     let is_trusted = site.trusts(client.address);
     let origin = client.origin(&parts.headers, is_trusted);
     let asked = (&parts.method, &parts.uri, parts.version, &parts.headers);
-    let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &host, asked));
+    let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &target.host, asked));
     let accepted = site.route.filters.compress.then(|| Accepted::of(&parts.headers));
     let protocol = strip_connection(&mut parts.headers);
     client.introduce(&mut parts.headers, is_trusted);
@@ -85,11 +85,19 @@ pub(crate) async fn serve(
 fn route(
     table: &Table,
     client: &Client,
-    host: &str,
+    target: &Target,
     request: &mut Parts,
 ) -> Result<Arc<Site>, Refusal> {
-    let lookup = Lookup { host, path: request.uri.path(), is_secure: client.is_secure() };
-    if lookup.is_secure && table.passthrough(host).is_some() {
+    let (host, is_divided) = (target.host.as_str(), table.is_divided(&target.host));
+    let ambiguous = || {
+        let text = "The path is ambiguous: the service could read it as a protected one.";
+        Err(plain(StatusCode::BAD_REQUEST, text).into())
+    };
+    if is_divided && target.is_guess {
+        return ambiguous();
+    }
+    let lookup = Lookup { host, path: request.uri.path(), request, client };
+    if client.is_secure() && table.passthrough(host).is_some() {
         let text = "This site needs a TLS connection for its own name.";
         return Err(plain(StatusCode::MISDIRECTED_REQUEST, text).into());
     }
@@ -102,11 +110,13 @@ fn route(
         }
         Found::Nothing => return Err(failure(StatusCode::NOT_FOUND).into()),
     };
-    if is_ambiguous(table, lookup, &site.route) {
-        let text = "The path is ambiguous: the service could read it as a protected one.";
-        return Err(plain(StatusCode::BAD_REQUEST, text).into());
+    if is_ambiguous(table, lookup, &site.route, is_divided) {
+        return ambiguous();
     }
-    let needs_true_path = site.route.filters.forward_auth.is_some() || table.is_divided(host);
+    if let Some(response) = site.redirects.iter().find_map(|redirect| redirect.apply(lookup)) {
+        return Err(response.into());
+    }
+    let needs_true_path = site.route.filters.forward_auth.is_some() || is_divided;
     if needs_true_path && !site.trusts(client.address) {
         strip_path_overrides(&mut request.headers);
     }

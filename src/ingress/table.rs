@@ -1,15 +1,19 @@
 //! Finds the site of a request by its host name and path.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use hyper::header::{HeaderName, HeaderValue};
+use hyper::http::request::Parts;
 use muster_core::model::{
-    AppName, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
+    AppName, Filters, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
 };
 
 use crate::counters::{AllCounters, Counters};
+use crate::headers::Client;
+use crate::matcher::{Condition, UrlRedirect, compile};
 use crate::path::for_routing;
 use crate::pattern::Pattern;
 
@@ -22,6 +26,8 @@ pub(crate) struct Table {
     below: HashMap<String, Vec<Rule>>,
     /// Whether containers terminate TLS for some names.
     pub(crate) has_passthrough: bool,
+    /// Whether some routes have a rank.
+    has_ranks: bool,
 }
 
 /// What a route is selected by.
@@ -31,8 +37,10 @@ pub(crate) struct Lookup<'r> {
     pub(crate) host: &'r str,
     /// The path, with its escapes.
     pub(crate) path: &'r str,
-    /// Whether the client uses TLS.
-    pub(crate) is_secure: bool,
+    /// The request, for its method, query and headers.
+    pub(crate) request: &'r Parts,
+    /// The connection.
+    pub(crate) client: &'r Client,
 }
 
 /// How paths are compared.
@@ -71,6 +79,10 @@ pub(crate) struct Site {
     pub(crate) request_headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The same for the response.
     pub(crate) response_headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    /// See [`ProxyRule::redirects`](muster_core::model::ProxyRule::redirects).
+    pub(crate) redirects: Vec<UrlRedirect>,
+    /// The condition that replaces the paths of the route.
+    matcher: Option<Condition>,
     /// The counters of the service.
     pub(crate) counters: Arc<Counters>,
 }
@@ -93,6 +105,7 @@ impl Table {
         for route in sites.routes {
             let site = Arc::new(Site::new(route, counters, &mut problems));
             table.has_passthrough |= site.route.tls == RouteTls::Passthrough;
+            table.has_ranks |= site.route.rule.is_some();
             for host in &site.route.hosts {
                 let (map, key) = match host.strip_prefix('*') {
                     Some(parent) => (&mut table.below, parent.trim_start_matches('.')),
@@ -101,19 +114,20 @@ impl Table {
                 let rules = map.entry(key.to_owned()).or_default();
                 let mut add = |path: Option<&PathMatch>| {
                     let priority = site.route.priority_of(path);
-                    let path = path.map(Pattern::new);
+                    let path = path.map(|path| Pattern::new(path, &site.route));
                     rules.push(Rule { path, priority, site: Arc::clone(&site) });
                 };
                 match &site.route.paths[..] {
                     [] => add(None),
+                    paths if site.matcher.is_some() => {
+                        add(paths.iter().max_by_key(|it| it.text().len()))
+                    }
                     paths => paths.iter().for_each(|path| add(Some(path))),
                 }
             }
         }
         for rules in table.exact.values_mut().chain(table.below.values_mut()) {
-            rules.sort_by_key(|rule| {
-                std::cmp::Reverse((rule.priority, rule.site.route.is_protected()))
-            });
+            rules.sort_by_key(|rule| Reverse((rule.priority, rule.site.route.is_protected())));
         }
         (table, problems)
     }
@@ -121,16 +135,24 @@ impl Table {
     /// Returns the site for a request.
     pub(crate) fn find(&self, lookup: Lookup<'_>, spelling: Spelling) -> Found<'_> {
         let path = for_routing(lookup.path);
-        let matches =
-            |rule: &&Rule| rule.path.as_ref().is_none_or(|it| it.matches(&path, spelling));
+        let matches = |rule: &&Rule| rule.matches(Lookup { path: &path, ..lookup }, spelling);
+        let is_secure = lookup.client.is_secure();
+        let winners = self.has_ranks.then(|| self.winners(lookup.host, is_secure, matches));
+        let is_outranked = |rule: &Rule| {
+            let mut winners = winners.iter().flatten().flatten();
+            rule.rank().is_some() && !winners.any(|winner| std::ptr::eq(*winner, rule))
+        };
         // Protected routes that match, but are for the other scheme.
         let mut bypassed: Vec<(usize, &Rule)> = Vec::new();
         for (level, rules) in self.rules(lookup.host).enumerate() {
             let mut only_https = false;
-            for rule in rules.iter().filter(matches) {
-                let Some(is_secure) = rule.is_secure() else { continue };
-                if is_secure != lookup.is_secure {
-                    only_https |= is_secure;
+            for rule in rules {
+                let Some(is_for_https) = rule.is_secure() else { continue };
+                if is_for_https == is_secure && is_outranked(rule) || !matches(&rule) {
+                    continue;
+                }
+                if is_for_https != is_secure {
+                    only_https |= is_for_https && !rule.site.route.is_closed();
                     bypassed.extend(rule.guards_both_schemes().then_some((level, rule)));
                     continue;
                 }
@@ -139,7 +161,7 @@ impl Table {
                 });
                 return match guard {
                     None => Found::Site(&rule.site),
-                    Some((_, guard)) if lookup.is_secure => Found::Site(&guard.site),
+                    Some((_, guard)) if is_secure => Found::Site(&guard.site),
                     Some(_) => Found::OnlyHttps,
                 };
             }
@@ -150,9 +172,36 @@ impl Table {
         Found::Nothing
     }
 
+    /// Returns the routes that Traefik and Caddy would choose among those from their labels. Only these compete with
+    /// other routes.
+    fn winners<'t>(
+        &'t self,
+        host: &str,
+        is_secure: bool,
+        matches: impl Fn(&&'t Rule) -> bool + Copy,
+    ) -> [Option<&'t Rule>; 2] {
+        let is_of = |origin| {
+            move |rule: &&Rule| {
+                rule.rank().is_some()
+                    && rule.site.route.origin == origin
+                    && rule.is_secure() == Some(is_secure)
+            }
+        };
+        let precedence = |rule: &&Rule| Reverse((rule.rank(), rule.site.route.is_protected()));
+        // Traefik ranks all routers together, but Caddy first chooses the site with the most specific name.
+        let routers = self.rules(host).flatten().filter(is_of(RouteOrigin::Traefik));
+        let is_of_caddy = is_of(RouteOrigin::Caddy);
+        let site = self.rules(host).find(|rules| rules.iter().any(|rule| is_of_caddy(&rule)));
+        let branches = site.into_iter().flatten().filter(is_of_caddy);
+        [
+            routers.filter(matches).min_by_key(precedence),
+            branches.filter(matches).min_by_key(precedence),
+        ]
+    }
+
     /// Returns true if the path of a request decides which route of a host it gets.
     pub(crate) fn is_divided(&self, host: &str) -> bool {
-        self.rules(host).flatten().any(|rule| rule.path.is_some())
+        self.rules(host).flatten().any(|rule| rule.path.is_some() || rule.site.matcher.is_some())
     }
 
     /// Returns the site whose container terminates TLS for a name, unless the name has a more specific route for HTTPS.
@@ -196,6 +245,18 @@ impl Table {
 }
 
 impl Rule {
+    /// Returns true if a request matches whose path has the form of [`for_routing`].
+    fn matches(&self, lookup: Lookup<'_>, spelling: Spelling) -> bool {
+        match &self.site.matcher {
+            Some(matcher) => matcher.matches(lookup),
+            None => self.path.as_ref().is_none_or(|path| path.matches(lookup.path, spelling)),
+        }
+    }
+
+    fn rank(&self) -> Option<i64> {
+        self.site.route.rule.as_ref().map(|rule| rule.rank)
+    }
+
     /// Returns whether it is for HTTPS or for HTTP. `None` if the container terminates TLS.
     fn is_secure(&self) -> Option<bool> {
         match self.site.route.tls {
@@ -226,7 +287,12 @@ impl Site {
     }
 
     fn new(from: SiteRoute, counters: &AllCounters, problems: &mut Vec<String>) -> Self {
-        let SiteRoute { app, service, route, replicas, sleeps, others } = from;
+        let SiteRoute { app, service, mut route, replicas, sleeps, others } = from;
+        let (matcher, redirects) = compile(&route).unwrap_or_else(|reason| {
+            problems.push(format!("`{service}` is closed, because its rule is invalid: {reason}"));
+            route.filters = Filters::deny_all();
+            (None, Vec::new())
+        });
         let mut headers = |all: &std::collections::BTreeMap<String, String>| {
             let parsed = all.iter().filter_map(|(name, value)| {
                 let parsed = header(name, value);
@@ -245,6 +311,8 @@ impl Site {
             counters: counters.of(&app, &service),
             replicas: replicas.into_iter().map(|(n, at)| (n, SocketAddr::V4(at))).collect(),
             others: others.into_iter().map(|(name, all)| (name, addresses(all))).collect(),
+            redirects,
+            matcher,
             app,
             service,
             route,
@@ -283,7 +351,9 @@ mod tests {
     fn found(table: &Table, url: &str) -> String {
         let (scheme, rest) = url.split_once("://").unwrap();
         let (host, path) = rest.split_once('/').unwrap();
-        let lookup = Lookup { host, path: &format!("/{path}"), is_secure: scheme == "https" };
+        let request = &hyper::Request::new(()).into_parts().0;
+        let client = &Client::new([127, 0, 0, 1].into(), scheme == "https");
+        let lookup = Lookup { host, path: &format!("/{path}"), request, client };
         match table.find(lookup, Spelling::Exact) {
             Found::Site(site) => site.service.to_string(),
             Found::OnlyHttps => "https".to_owned(),

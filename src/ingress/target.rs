@@ -17,12 +17,20 @@ pub(crate) enum TargetError {
     Path,
 }
 
-/// Normalizes the `Host` header and the URI, which ends up without a scheme and authority. Returns the host name in
-/// lower case, without the port.
-pub(crate) fn normalize(request: &mut Parts) -> Result<String, TargetError> {
+/// What is known about a request after normalization.
+#[derive(Debug)]
+pub(crate) struct Target {
+    /// The host name in lower case, without the port.
+    pub(crate) host: String,
+    /// Whether the path has more than one normal form, of which the request now has one.
+    pub(crate) is_guess: bool,
+}
+
+/// Normalizes the `Host` header and the URI, which ends up without a scheme and authority.
+pub(crate) fn normalize(request: &mut Parts) -> Result<Target, TargetError> {
     let host = normalize_host(request).ok_or(TargetError::Host)?;
-    normalize_uri(request).ok_or(TargetError::Path)?;
-    Ok(host)
+    let is_guess = normalize_uri(request).ok_or(TargetError::Path)?;
+    Ok(Target { host, is_guess })
 }
 
 /// The authority of the URI replaces the header (RFC 9112, section 3.2.2; RFC 9113, section 8.3.1).
@@ -65,7 +73,8 @@ fn is_host(host: &str) -> bool {
     is_valid && !host.is_empty()
 }
 
-fn normalize_uri(request: &mut Parts) -> Option<()> {
+/// Returns [`Target::is_guess`].
+fn normalize_uri(request: &mut Parts) -> Option<bool> {
     let uri = &request.uri;
     let raw = uri.path();
     // A tunnel to a backend would carry requests that the ingress never sees.
@@ -73,6 +82,7 @@ fn normalize_uri(request: &mut Parts) -> Option<()> {
         return None;
     }
     let is_normal = raw.starts_with('/') && path::is_plain(raw);
+    let is_guess = !is_normal && path::ends_with_dot_segment(raw);
     if !(is_normal || raw == "*" && request.method == Method::OPTIONS) {
         request.uri = with_path(uri, &path::normalize(raw)?)?;
     } else if uri.authority().is_some() {
@@ -81,7 +91,7 @@ fn normalize_uri(request: &mut Parts) -> Option<()> {
             Some(_) | None => with_path(uri, raw)?,
         };
     }
-    Some(())
+    Some(is_guess)
 }
 
 /// Returns a URI with another path and the same query.
@@ -106,7 +116,7 @@ mod tests {
             request = request.header(HOST, *host);
         }
         let mut request = request.body(()).unwrap().into_parts().0;
-        let host = normalize(&mut request)?;
+        let host = normalize(&mut request)?.host;
         Ok(format!("{host} {} {}", request.headers[HOST].to_str().unwrap(), request.uri))
     }
 

@@ -19,6 +19,8 @@ pub(super) fn essential(route: &Route, has_gateway: bool) -> Option<&'static str
         Some("a server that decides on requests")
     } else if route.tls == RouteTls::Passthrough {
         Some("TLS that the container terminates")
+    } else if route.matcher().is_some_and(|it| !it.is_about_hosts() || route.hosts.contains("*")) {
+        Some("the conditions of its rule")
     } else if redirect.as_ref().is_some_and(|to| !redirects(to)) {
         Some("its redirect")
     } else {

@@ -86,16 +86,30 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) {
 /// Removes the addresses that would be wrong or unprotected, and those that would serve the same pages.
 fn leave_out(draft: &mut Draft<'_>, unit: &Unit, addresses: &mut Vec<Address>) {
     let has_gateway = draft.options.gateway.is_some();
-    let mut closed: BTreeSet<String> = BTreeSet::new();
-    for Address { route, .. } in addresses.iter() {
-        if let Some(key) = filters::essential(route, has_gateway) {
-            let hosts: Vec<String> = route.hosts.iter().cloned().collect();
-            let reason = format!("left out, because the export has no equivalent of {key}");
-            draft.lost(unit, "labels", format!("{}: {reason}", list(&hosts)), CONTROLLER);
-            closed.extend(route.hosts.iter().cloned());
+    let mut note = |route: &Route, reason: &str| {
+        let hosts: Vec<String> = route.hosts.iter().cloned().collect();
+        let reason = format!("{}: left out, because {reason}", list(&hosts));
+        draft.lost(unit, "labels", reason, CONTROLLER);
+    };
+    let mut protected: Vec<Route> = Vec::new();
+    addresses.retain(|Address { route, .. }| {
+        let Some(key) = filters::essential(route, has_gateway) else { return true };
+        match route.is_closed() {
+            true => note(route, "its requests are refused"),
+            false => note(route, &format!("the export has no equivalent of {key}")),
         }
-    }
-    addresses.retain(|address| address.route.hosts.is_disjoint(&closed));
+        if route.is_protected() || route.tls == RouteTls::Passthrough {
+            protected.push(route.clone());
+        }
+        false
+    });
+    addresses.retain(|Address { route, .. }| {
+        let is_shared = protected.iter().any(|other| other.shares_host_with(route));
+        if is_shared {
+            note(route, "it would also serve what another address protects");
+        }
+        !is_shared
+    });
 }
 
 fn add_address(
@@ -128,6 +142,12 @@ fn add_address(
         filters: filters::of(route, path, has_gateway, &mut lost),
     });
     let paths: Vec<IngressPath> = paths.collect();
+    if route.matcher().is_some() {
+        lost.insert("the regular expression for host names");
+    }
+    if route.rule.as_ref().is_some_and(|rule| !rule.redirects.is_empty()) {
+        lost.insert("redirects of particular URLs");
+    }
     if !lost.is_empty() {
         let lost: Vec<&str> = lost.into_iter().collect();
         let reason = format!("the export has no equivalent of {}", lost.join(", "));

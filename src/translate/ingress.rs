@@ -2,10 +2,13 @@
 //! exports to Kubernetes share the readers.
 //!
 //! Labels were written for another program, so they never prevent an app from running. What protects an address, such
-//! as a password, is translated as well, or the address is left out.
+//! as a password, is translated as well, or the address is closed: it then refuses all requests.
+
+pub mod fuzzing;
 
 mod caddy;
 mod cluster;
+mod conditions;
 mod extension;
 mod filters;
 mod headers;
@@ -17,9 +20,7 @@ mod traefik;
 mod values;
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
 
-use ipnet::IpNet;
 use serde_json::Value;
 
 use self::traefik::Traefik;
@@ -63,8 +64,8 @@ impl<'a> Reader<'a> {
             let others = aliases.chain(&service.container_name).map(String::as_str);
             others.chain([key.as_str()])
         });
-        let (traefik, caddy) = (Traefik::of(project), caddy::Guards::of(project));
-        Self { names: names.collect(), traefik, caddy }
+        let names = names.collect();
+        Self { traefik: Traefik::of(project, &names), caddy: caddy::Guards::of(project), names }
     }
 
     /// Returns the addresses of the service at `path`, such as `services.web`. Notes mistakes as refused, and labels
@@ -90,11 +91,6 @@ impl<'a> Reader<'a> {
 /// Returns the value of `x-ingress`, unless it is switched off.
 fn extension_of(service: &Service) -> Option<&Value> {
     service.other.get(KEY).filter(|value| !matches!(value, Value::Null | Value::Bool(false)))
-}
-
-/// Returns a network without clients. A route that is only open to it answers that access is denied.
-fn nobody() -> IpNet {
-    IpNet::from(IpAddr::from(Ipv4Addr::BROADCAST))
 }
 
 /// Adds notes on one key.

@@ -57,7 +57,8 @@ pub fn needed(sites: &Sites) -> BTreeMap<String, Visibility> {
             RouteTls::Local => Visibility::Local,
             RouteTls::Http | RouteTls::Passthrough => continue,
         };
-        for host in &route.hosts {
+        // A route for all names uses the certificates of other routes.
+        for host in route.hosts.iter().filter(|host| *host != "*") {
             let visibility = if is_public(host) { asked } else { Visibility::Local };
             // If routes of the same name differ, the explicit setting wins.
             let known = all.entry(host.clone()).or_insert(visibility);

@@ -26,7 +26,21 @@ pub(super) fn sites(view: &ClusterView<'_>, apps: &[App<'_>]) -> Sites {
             }
         }
     }
-    Sites { routes }
+    Sites { routes: without_idle_guards(routes) }
+}
+
+/// Removes the closed routes that no other route shares a host name with. They need neither ports nor certificates.
+fn without_idle_guards(routes: Vec<SiteRoute>) -> Vec<SiteRoute> {
+    let open = routes.iter().map(|site| &site.route).filter(|route| !route.is_closed());
+    let open: Vec<&Route> = open.collect();
+    let is_needed =
+        |route: &Route| !route.is_closed() || open.iter().any(|open| open.shares_host_with(route));
+    let needed: Vec<bool> = routes.iter().map(|site| is_needed(&site.route)).collect();
+    routes
+        .into_iter()
+        .zip(needed)
+        .filter_map(|(site, is_needed)| is_needed.then_some(site))
+        .collect()
 }
 
 /// Returns the ready replicas, with the address on which each is expected to listen.
@@ -113,6 +127,17 @@ mod tests {
         let found = served(&cluster);
         let ports = found[0].replicas.values().map(SocketAddrV4::port);
         assert_eq!(ports.collect::<Vec<_>>(), [3000, 3000]);
+    }
+
+    #[test]
+    fn closed_route_is_only_served_beside_an_open_one() {
+        let site = |host: &str, filters| SiteRoute {
+            route: Route { hosts: [host.to_owned()].into(), filters, ..Route::default() },
+            ..served(&cluster(Route::default())).remove(0)
+        };
+        let open = site("*.example", Filters::default());
+        let [below, apart] = ["a.example", "a.test"].map(|host| site(host, Filters::deny_all()));
+        assert_eq!(without_idle_guards(vec![below.clone(), apart, open.clone()]), [below, open]);
     }
 
     #[test]

@@ -1,43 +1,48 @@
 //! Web addresses of services: which requests from outside the cluster a service gets (`x-ingress`, or labels of Traefik
 //! and Caddy), and what happens to them on the way.
 
+mod stored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use self::stored::StoredRoute;
+use super::{Matcher, ProxyRule, host_matches};
+
 /// Requests that a service gets.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(from = "StoredRoute", into = "StoredRoute")]
 pub struct Route {
     /// Host names in lower case. `*.example.org` matches every name with exactly one more label.
     pub hosts: BTreeSet<String>,
     /// Paths; empty means all.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<PathMatch>,
     /// The port on which the container listens; `None` means the first one that its image exposes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
     /// The protocol that the container speaks.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub upstream: Upstream,
     /// How clients connect.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub tls: RouteTls,
     /// Decides between several routes for the same request: the highest one wins. By default, the length of the path.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
     /// What happens to requests and responses on the way.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub filters: Filters,
     /// From which setting it was created.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub origin: RouteOrigin,
+    /// How the proxy of its labels matches requests.
+    pub rule: Option<ProxyRule>,
 }
 
 impl Route {
     /// Returns the URLs under which it can be reached.
     pub fn urls(&self) -> Vec<String> {
+        if self.is_closed() {
+            return Vec::new();
+        }
         let scheme = match self.tls {
             RouteTls::Https | RouteTls::Local => "https://",
             RouteTls::Http => "http://",
@@ -50,6 +55,22 @@ impl Route {
         };
         let all = self.hosts.iter().flat_map(|host| paths.iter().map(move |path| (host, path)));
         all.map(|(host, path)| format!("{scheme}{host}{path}")).collect()
+    }
+
+    /// Returns the condition that replaces its paths.
+    pub fn matcher(&self) -> Option<&Matcher> {
+        self.rule.as_ref()?.matcher.as_ref()
+    }
+
+    /// Returns true if it only exists to keep other routes from serving its requests.
+    pub fn is_closed(&self) -> bool {
+        self.filters.clients == Filters::deny_all().clients
+    }
+
+    /// Returns true if it has a host name in common with another route.
+    pub fn shares_host_with(&self, other: &Self) -> bool {
+        let overlap = |own: &str, other: &str| host_matches(own, other) || host_matches(other, own);
+        self.hosts.iter().any(|own| other.hosts.iter().any(|other| overlap(own, other)))
     }
 
     /// Returns true if some requests that it matches never reach the container.
@@ -182,6 +203,15 @@ pub struct Filters {
     /// Whether to send the client's address with the PROXY protocol to a container that terminates TLS.
     #[serde(skip_serializing_if = "is_default")]
     pub proxy_protocol: bool,
+}
+
+impl Filters {
+    /// Returns filters that deny access to every client.
+    pub fn deny_all() -> Self {
+        // No connection comes from the broadcast address.
+        let nobody = IpNet::from(IpAddr::from(Ipv4Addr::BROADCAST));
+        Self { clients: [nobody].into(), ..Self::default() }
+    }
 }
 
 /// A redirect.

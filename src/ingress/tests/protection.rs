@@ -1,5 +1,7 @@
 //! A protected route stays protected, however a client spells the request.
 
+use muster_core::model::{ForwardAuth, Matcher, ProxyRule, RouteOrigin};
+
 use super::*;
 
 /// The password is `open sesame`.
@@ -81,6 +83,8 @@ fn every_spelling_of_a_protected_path_is_refused() {
         ("/x/..%2FAdmin", "400"),
         ("/@me", "400"),
         ("/login/", "400"),
+        ("/login.", "400"),
+        ("/login/x/..", "400"),
         ("/%u0061dmin", "400"),
     ]);
     let signed_in = bench.raw(&with_header(&get("//x/../%61dmin/?a=/../b"), CREDENTIALS));
@@ -157,6 +161,52 @@ fn host_header_decides_regardless_of_its_spelling_and_the_tls_name() {
     let response = bench.secure(&get("https://b.example/").replace(HOST, "admin.example"));
     assert!(response.contains("\r\nhost: b.example\r\n"), "{response}");
     assert!(!response.contains("admin.example"), "{response}");
+}
+
+#[test]
+fn name_of_a_service_is_never_resolved_by_the_host() {
+    let (bench, (backend, _), (on_loopback, n_requests)) = (Bench::new(), replica(), replica());
+    let port = on_loopback.port();
+    let no_replicas = |name: &str| BTreeMap::from([(format!("{name}:{port}"), Vec::new())]);
+    for (name, others) in [
+        ("localhost", no_replicas("localhost")),
+        ("localhost", BTreeMap::new()),
+        ("127.0.0.1", no_replicas("127.0.0.1")),
+    ] {
+        let auth =
+            ForwardAuth { address: format!("http://{name}:{port}/"), headers: <_>::default() };
+        let filters = Filters { forward_auth: Some(auth), ..Filters::default() };
+        let site = SiteRoute { others, ..site("web", Route { filters, ..http() }, &[backend]) };
+        bench.order(Order::Serve(Sites { routes: vec![site] }));
+        bench.check(&[("/", "502")]);
+    }
+    assert_eq!(n_requests.load(SeqCst), 0);
+}
+
+#[test]
+fn label_routes_of_earlier_releases_keep_their_protection() {
+    let stored = |origin, route| Route { origin, ..route };
+    let routes = |origin| vec![stored(origin, http()), stored(origin, below("/login", password()))];
+    Bench::with_service(routes(RouteOrigin::Traefik)).check(&[("/login.php", "401")]);
+    Bench::with_service(routes(RouteOrigin::Caddy)).check(&[("/LOGIN/", "401")]);
+}
+
+#[test]
+fn rank_of_a_label_route_does_not_override_x_ingress() {
+    let rule = Some(ProxyRule { rank: 100, ..ProxyRule::default() });
+    let labelled = Route { origin: RouteOrigin::Traefik, rule, ..http() };
+    Bench::with_service(vec![labelled, below("/admin", password())]).check(&[("/admin", "401")]);
+}
+
+#[test]
+fn route_with_an_invalid_rule_is_closed() {
+    let (bench, (backend, _)) = (Bench::new(), replica());
+    let matcher = Some(Matcher::PathRegex("[".to_owned()));
+    let rule = Some(ProxyRule { matcher, ..ProxyRule::default() });
+    let route = Route { origin: RouteOrigin::Traefik, rule, ..http() };
+    let order = Order::Serve(Sites { routes: vec![site("web", route, &[backend])] });
+    assert!(matches!(bench.ingress.carry_out(order, Vec::new()).0, Answer::Partly(_)));
+    bench.check(&[("/", "403")]);
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::verdict::{Notes, Verdict};
-use super::{KEY, Reader, extension_of, labels, nobody};
+use super::{KEY, Reader, extension_of, labels};
 use muster_compose::project::{Project, Service};
 use muster_core::model::{
-    Deployment, Life, PathMatch, Protocol, Route, RouteOrigin, RouteTls, ServiceName, Upstream,
+    Deployment, Filters, Life, PathMatch, Protocol, Route, RouteOrigin, RouteTls, ServiceName,
+    Upstream,
 };
 
 /// Ports of the ingress.
@@ -54,6 +55,13 @@ pub(in super::super) fn add(
         if let Some((reason, remedy)) = obstacle(deployment) {
             let reason = format!("{reason}, so it has no web address");
             notes.add(place, Verdict::Ignored, reason, &remedy);
+            // Routers of other services must not serve what these protect.
+            let protected = found
+                .into_iter()
+                .map(|it| it.route)
+                .filter(|it| !is_extension && it.is_protected());
+            deployment.routes =
+                protected.map(|it| Route { filters: Filters::deny_all(), ..it }).collect();
             continue;
         }
         let mut routes: Vec<Route> = found.into_iter().map(|address| address.route).collect();
@@ -177,9 +185,10 @@ fn places(route: &Route) -> impl Iterator<Item = (&str, Option<&PathMatch>)> {
 
 /// Notes what the ingress serves, and what is needed for it.
 fn announce(path: String, routes: &[Route], notes: &mut Notes) {
-    let open = || routes.iter().filter(|route| !route.filters.clients.contains(&nobody()));
+    let open = || routes.iter().filter(|route| !route.is_closed());
     let urls = open().flat_map(|route| {
-        places(route).map(move |(host, path)| format!("`{}`", url(route, host, path)))
+        let partly = route.matcher().map_or("", |_| " where its rule matches");
+        places(route).map(move |(host, path)| format!("`{}`{partly}", url(route, host, path)))
     });
     let urls: BTreeSet<String> = urls.collect();
     if urls.is_empty() {
@@ -189,14 +198,27 @@ fn announce(path: String, routes: &[Route], notes: &mut Notes) {
         open().flat_map(|route| &route.hosts).map(|host| format!("`{host}`")).collect();
     let list = |all: BTreeSet<String>| all.into_iter().collect::<Vec<_>>().join(", ");
     let remedy = format!("point the DNS records of {} to hosts of the cluster", list(hosts));
-    notes.add(path, Verdict::Done, format!("muster serves {}", list(urls)), &remedy);
+    notes.add(path.clone(), Verdict::Done, format!("muster serves {}", list(urls)), &remedy);
+    let looks_at_paths = |route: &Route| {
+        !route.paths.is_empty()
+            || route.matcher().is_some_and(|matcher| !matcher.is_about_hosts())
+            || !route.filters.strip_prefixes.is_empty()
+            || !route.filters.add_prefix.is_empty()
+    };
+    if routes.iter().any(|route| route.rule.is_some() && looks_at_paths(route)) {
+        let reason = "unlike the proxy of these labels, muster refuses ambiguous paths such as \
+                      `/a/..%2Fb` if the service could read them as protected ones";
+        notes.add(path, Verdict::Done, reason, "use paths without encoded `..` segments");
+    }
 }
 
 /// Reports addresses that several routes have. Only `x-ingress` is a mistake: labels ran with another program.
 fn note_conflicts(deployments: &BTreeMap<ServiceName, Deployment>, notes: &mut Notes) {
     let mut seen: BTreeMap<String, (&ServiceName, &Route)> = BTreeMap::new();
     let all = deployments.iter().flat_map(|(service, deployment)| {
-        deployment.routes.iter().map(move |route| (service, route))
+        // Matchers tell routes with the same address apart.
+        let plain = deployment.routes.iter().filter(|it| it.matcher().is_none() && !it.is_closed());
+        plain.map(move |route| (service, route))
     });
     for (service, route) in all {
         for (host, path) in places(route) {

@@ -8,7 +8,7 @@ use super::super::scope::millis;
 use super::values::{
     flag, is_header_value, is_path, is_token, is_user, network, number, problem_of_server, texts,
 };
-use super::{COOKIE, Remarks, nobody};
+use super::{COOKIE, Remarks};
 use muster_compose::project::{parse_bytes, parse_duration};
 use muster_core::model::{Filters, ForwardAuth, PathMatch, Redirect};
 
@@ -59,7 +59,7 @@ pub(super) fn read(
         guard(all, "forward_auth", remarks, |remarks| forward_auth(all, names, remarks));
     let mut clients: BTreeSet<_> = clients.into_iter().collect();
     if has_no_clients || has_no_users || has_no_server {
-        clients = [nobody()].into();
+        clients = Filters::deny_all().clients;
     }
     let [request_headers, response_headers] = headers(all, remarks);
     let add_prefix = remarks.take(all, "add_prefix", PATH, |value| {

@@ -49,7 +49,12 @@ pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// Returns true for a switch that is on.
+/// Returns true for a switch that is on, in any spelling that Go accepts.
 pub(super) fn is_on(value: &str) -> bool {
-    value.eq_ignore_ascii_case("true")
+    ["true", "t", "1"].iter().any(|word| value.eq_ignore_ascii_case(word))
+}
+
+/// Returns true for a switch that is off.
+pub(super) fn is_off(value: &str) -> bool {
+    ["false", "f", "0"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }

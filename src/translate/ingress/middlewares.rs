@@ -7,7 +7,7 @@ use super::labels::{Options, is_on, list, objects};
 use super::rewrites::{Target, changes_any_path, redirect};
 use super::values::{is_path, is_token, is_user, network, problem_of_server};
 use muster_compose::project::Project;
-use muster_core::model::{Filters, ForwardAuth};
+use muster_core::model::{Filters, ForwardAuth, RegexRedirect};
 
 /// Maximum number of middlewares of a router. More means that a chain contains itself.
 const CHAIN_MAX: usize = 100;
@@ -23,14 +23,14 @@ const OPTIONAL: [&str; 8] = [
     "retry",
 ];
 
-/// The middlewares of a project by name.
+/// The middlewares of a project by name. `None` if services define one differently.
 #[derive(Debug)]
-pub(super) struct Middlewares<'a>(BTreeMap<String, Options<'a>>);
+pub(super) struct Middlewares<'a>(BTreeMap<String, Option<Options<'a>>>);
 
 /// A host with the way in which clients connect.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Visit<'a> {
-    pub(super) host: &'a str,
+    pub(super) host: String,
     pub(super) is_secure: bool,
     /// Names of services, for forward authentication.
     pub(super) names: &'a BTreeSet<&'a str>,
@@ -40,6 +40,8 @@ pub(super) struct Visit<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Effect {
     pub(super) filters: Filters,
+    /// Redirects that only concern some URLs.
+    pub(super) redirects: Vec<RegexRedirect>,
     /// What has no equivalent, although the site works without.
     pub(super) lost: BTreeSet<String>,
     /// Whether requests are only redirected to HTTPS.
@@ -57,8 +59,14 @@ impl Effect {
 impl<'a> Middlewares<'a> {
     /// Finds the middlewares of all services.
     pub(super) fn of(project: &'a Project) -> Self {
+        let mut all = BTreeMap::new();
         let services = project.services.values();
-        Self(services.flat_map(|service| objects(service, "traefik.http.middlewares.")).collect())
+        for (name, options) in services.flat_map(|it| objects(it, "traefik.http.middlewares.")) {
+            let is_consistent =
+                all.get(&name).is_none_or(|known: &Option<_>| known.as_ref() == Some(&options));
+            all.insert(name, is_consistent.then_some(options));
+        }
+        Self(all)
     }
 
     /// Returns what a list of middlewares does.
@@ -66,13 +74,13 @@ impl<'a> Middlewares<'a> {
     /// # Errors
     ///
     /// Why the site must not be served with the others alone, in words that follow the name of its router.
-    pub(super) fn effect(&self, names: &str, visit: Visit<'_>) -> Result<Effect, String> {
+    pub(super) fn effect(&self, names: &str, visit: &Visit<'_>) -> Result<Effect, String> {
         let mut effect = Effect::default();
         self.pass(names, visit, &mut effect)?;
         Ok(effect)
     }
 
-    fn pass(&self, names: &str, visit: Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn pass(&self, names: &str, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
         for name in list(names) {
             if effect.is_complete() {
                 return Ok(());
@@ -83,14 +91,19 @@ impl<'a> Middlewares<'a> {
             }
             let key = name.to_ascii_lowercase();
             let key = key.strip_suffix("@docker").or(key.strip_suffix("@swarm")).unwrap_or(&key);
-            let Some(options) = self.0.get(key) else {
-                let reason = "is not defined in this project, and could protect it";
-                return Err(format!("its middleware `{name}` {reason}"));
+            let Some(Some(options)) = self.0.get(key) else {
+                let reason = match self.0.contains_key(key) {
+                    true => "has different definitions in this project",
+                    false => "is not defined in this project",
+                };
+                return Err(format!("its middleware `{name}` {reason}, and could protect it"));
             };
             let kinds = options.keys().map(|path| path.split('.').next().unwrap_or(path));
             for kind in kinds.collect::<BTreeSet<&str>>() {
                 if kind == "chain" {
-                    self.pass(get(options, "chain.middlewares"), visit, effect)?;
+                    let members = options.get("chain.middlewares");
+                    let empty = || format!("its middleware `{name}` is a chain without members");
+                    self.pass(members.ok_or_else(empty)?, visit, effect)?;
                     continue;
                 }
                 let own = Own { kind, options };
@@ -135,7 +148,7 @@ impl<'a> Own<'_, 'a> {
     /// # Errors
     ///
     /// Why it has no equivalent, in words that follow its name.
-    fn apply(&self, visit: Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn apply(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
         match self.kind {
             "redirectscheme" => self.redirect_scheme(visit, effect),
             "redirectregex" => self.redirect_pattern(visit, effect),
@@ -144,6 +157,12 @@ impl<'a> Own<'_, 'a> {
             "ipallowlist" | "ipwhitelist" => self.clients(effect),
             "stripprefix" | "addprefix" => self.prefix(effect),
             "headers" => {
+                let allowed = self.texts("allowedhosts");
+                if !allowed.is_empty()
+                    && !allowed.iter().any(|it| it.eq_ignore_ascii_case(&visit.host))
+                {
+                    return Err(format!("does not allow the host `{}`", visit.host));
+                }
                 let own = self
                     .options
                     .iter()
@@ -183,7 +202,7 @@ impl<'a> Own<'_, 'a> {
         }
     }
 
-    fn redirect_scheme(&self, visit: Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn redirect_scheme(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
         let is_usual = matches!(self.get("port"), "" | "443");
         if !self.get("scheme").eq_ignore_ascii_case("https") || !is_usual {
             return Err("redirects to another port than that of HTTPS".to_owned());
@@ -192,13 +211,16 @@ impl<'a> Own<'_, 'a> {
         Ok(())
     }
 
-    fn redirect_pattern(&self, visit: Visit<'_>, effect: &mut Effect) -> Result<(), String> {
-        let patterns = (self.get("regex"), self.get("replacement"));
+    fn redirect_pattern(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+        let (regex, replacement) = (self.get("regex"), self.get("replacement"));
         let permanent = is_on(self.get("permanent"));
-        match redirect(patterns, (visit.host, visit.is_secure), permanent) {
-            Some(Target::Nothing) => _ = effect.lost.insert(self.kind.to_owned()),
+        match redirect((regex, replacement), (&visit.host, visit.is_secure), permanent) {
             Some(Target::Https) => effect.only_https = true,
             Some(Target::To(redirect)) => effect.filters.redirect = Some(redirect),
+            Some(Target::Partial) => {
+                let (regex, replacement) = (regex.to_owned(), replacement.to_owned());
+                effect.redirects.push(RegexRedirect { regex, replacement, permanent });
+            }
             None => return Err("redirects in a way that muster does not support".to_owned()),
         }
         Ok(())
@@ -214,18 +236,30 @@ impl<'a> Own<'_, 'a> {
             return Err("asks for a second password".to_owned());
         }
         effect.filters.users = users;
-        // The ingress removes the password anyway.
+        let removed = is_on(self.get("removeheader")).then_some("authorization");
+        // Traefik puts the user into this header, so the container trusts it.
+        let user_header = Some(self.get("headerfield")).filter(|name| is_token(name));
+        for name in removed.into_iter().chain(user_header) {
+            effect.filters.request_headers.insert(name.to_ascii_lowercase(), String::new());
+        }
         self.lose_others(&["users", "realm", "removeheader"], effect);
         Ok(())
     }
 
-    fn server(&self, visit: Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn server(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
         let address = self.get("address").to_owned();
         if let Some(reason) = problem_of_server(&address, visit.names) {
             return Err(format!("asks a server that the ingress cannot reach: {reason}"));
         }
         if effect.filters.forward_auth.is_some() {
             return Err("asks a second server".to_owned());
+        }
+        // Clients could send the headers that the container expects from the server.
+        if !self.get("authresponseheadersregex").is_empty() {
+            return Err("selects headers with `authResponseHeadersRegex`".to_owned());
+        }
+        if !effect.filters.strip_prefixes.is_empty() || !effect.filters.add_prefix.is_empty() {
+            effect.lost.insert("the changed path for forwardauth".to_owned());
         }
         let headers = self.texts("authresponseheaders").into_iter();
         let headers = headers.filter(|name| is_token(name)).collect();
@@ -241,6 +275,12 @@ impl<'a> Own<'_, 'a> {
         };
         if !effect.filters.clients.is_empty() {
             return Err("is a second list of networks".to_owned());
+        }
+        // The list is then for the clients of another proxy, and may well include that proxy.
+        if !matches!(self.get("ipstrategy.depth"), "" | "0")
+            || !self.get("ipstrategy.excludedips").is_empty()
+        {
+            return Err("takes the client's address from `X-Forwarded-For`".to_owned());
         }
         effect.filters.clients = allowed;
         self.lose_others(&["sourcerange", "rejectstatuscode"], effect);

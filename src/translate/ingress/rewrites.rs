@@ -1,61 +1,54 @@
 //! Finds out what Traefik's patterns do to requests, by applying them to examples.
 
-use regex_lite::Regex;
-
+use super::conditions::regex;
 use muster_core::model::Redirect;
 
 /// A path with a query that no pattern is made for.
 const PATH: &str = "/any-path/below?any=1";
 
-/// Returns true if a pattern matches the whole of each text.
-pub(super) fn matches_all(pattern: &str, texts: &[&str]) -> bool {
-    let whole = Regex::new(&format!("^(?:{pattern})$"));
-    whole.is_ok_and(|whole| texts.iter().all(|text| whole.is_match(text)))
-}
-
 /// Returns true if a pattern changes more than particular paths.
 pub(super) fn changes_any_path(pattern: &str) -> bool {
-    Regex::new(pattern).map_or(true, |pattern| pattern.is_match(PATH))
+    regex(pattern).is_none_or(|pattern| pattern.is_match(PATH))
 }
 
 /// What a redirect with a pattern does.
 #[derive(Debug, PartialEq)]
 pub(super) enum Target {
-    /// It only concerns other hosts, or particular paths.
-    Nothing,
+    /// It only concerns other hosts or particular paths, or its target depends on the request.
+    Partial,
     /// It redirects from HTTP to HTTPS, as the ingress does anyway.
     Https,
     /// It redirects all requests.
     To(Redirect),
 }
 
-/// Returns what a redirect does to requests for a host. `None` if it has no equivalent.
+/// Returns what a redirect does to requests for a host. `None` if its regular expression is not supported.
 pub(super) fn redirect(
     (pattern, replacement): (&str, &str),
     (host, is_secure): (&str, bool),
     permanent: bool,
 ) -> Option<Target> {
     const LABEL: &str = "any-label";
-    let pattern = Regex::new(pattern).ok()?;
+    let pattern = regex(pattern)?;
     let host = host.replace('*', LABEL);
     let scheme = if is_secure { "https" } else { "http" };
     let asked = |path: &str| format!("{scheme}://{host}{path}");
     let after = |path: &str| pattern.replace_all(&asked(path), replacement).into_owned();
     let new = after(PATH);
     if new == asked(PATH) {
-        return Some(Target::Nothing);
+        return Some(Target::Partial);
     }
     if !is_secure && new == format!("https://{host}{PATH}") {
         return Some(Target::Https);
     }
     let is_url = new.starts_with("http://") || new.starts_with("https://");
     if !is_url || new.contains(LABEL) {
-        return None;
+        return Some(Target::Partial);
     }
     let (to, keep_path) = match new.strip_suffix(PATH) {
         Some(to) => (to.to_owned(), true),
         None if new == after("/") => (new, false),
-        None => return None,
+        None => return Some(Target::Partial),
     };
     Some(Target::To(Redirect { to, keep_path, permanent }))
 }
@@ -74,21 +67,26 @@ mod tests {
         let host = ("^https://a.de/(.*)", "https://b.de/${1}");
         let cases = [
             (www, "www.a.de", true, to("https://a.de", true)),
-            (www, "a.de", true, Some(Target::Nothing)),
-            (www, "*.a.de", true, Some(Target::Nothing)),
+            (www, "a.de", true, Some(Target::Partial)),
+            (www, "*.a.de", true, Some(Target::Partial)),
             (host, "a.de", true, to("https://b.de", true)),
-            (host, "a.de", false, Some(Target::Nothing)),
+            (host, "a.de", false, Some(Target::Partial)),
             (("^http://(.*)", "https://$1"), "a.de", false, Some(Target::Https)),
             (("^.*$", "https://b.de/new"), "a.de", true, to("https://b.de/new", false)),
-            (("(.*)/.well-known/(?:card|cal)dav", "$1/dav"), "a.de", true, Some(Target::Nothing)),
-            (("^https://([^/]+)/(.*)", "https://b.de/$1/$2"), "*.a.de", true, None),
+            (("(.*)/.well-known/(?:card|cal)dav", "$1/dav"), "a.de", true, Some(Target::Partial)),
+            (
+                ("^https://([^/]+)/(.*)", "https://b.de/$1/$2"),
+                "*.a.de",
+                true,
+                Some(Target::Partial),
+            ),
             (
                 ("^https://a.de/(.*)", "https://b.de/new/$1"),
                 "a.de",
                 true,
                 to("https://b.de/new", true),
             ),
-            (("^https://a.de/any(.*)", "/x$1"), "a.de", true, None),
+            (("^https://a.de/any(.*)", "/x$1"), "a.de", true, Some(Target::Partial)),
             (("[", ""), "a.de", true, None),
         ];
         for (patterns, host, is_secure, expected) in cases {

@@ -1,276 +1,319 @@
-//! Reads the rules of Traefik's routers, such as ``Host(`a.example`) && PathPrefix(`/b`)``.
+//! Parses the rules of Traefik's routers, such as ``Host(`a.example`) && !PathPrefix(`/b`)``, in the syntax of versions
+//! 2 and 3.
 
-use std::collections::{BTreeMap, BTreeSet};
+use super::conditions::{all, any, literal, not, regex};
+use super::values::{is_host, is_routable_header, network};
+use muster_core::model::Matcher;
 
-use super::rewrites::matches_all;
-use super::values::{is_host, is_path};
-use muster_core::model::PathMatch;
-
-/// Maximum depth of parentheses.
-const DEPTH_MAX: usize = 20;
-/// Maximum number of ways to fulfil a rule. Those that people write have a few.
-const WAYS_MAX: usize = 500;
+/// Maximum length of a rule, in bytes.
+const LENGTH_MAX: usize = 16 << 10;
+/// Maximum depth of parentheses. The result must stay within the nesting limit of JSON parsers.
+const DEPTH_MAX: usize = 16;
+/// Maximum number of conditions. Rules that people write have a few.
+const CONDITIONS_MAX: usize = 200;
 const UNREADABLE: &str = "its rule cannot be read";
 
-/// The paths that match for each host. An empty list means all.
-pub(super) type Matches = BTreeMap<String, Vec<PathMatch>>;
-
-/// A way to fulfil a rule. `None` means any host or path.
-#[derive(Debug, Clone, Default)]
-struct Way {
-    hosts: Option<BTreeSet<String>>,
-    path: Option<PathMatch>,
+/// A parsed rule.
+#[derive(Debug, PartialEq)]
+pub(super) struct Rule {
+    /// The requests that match. With an unsupported condition, these are all requests that might.
+    pub(super) matcher: Matcher,
+    /// Why a condition is not supported, in words that follow the name of a router.
+    pub(super) unsupported: Option<String>,
 }
 
-/// Reads a rule.
+/// Parses a rule. `syntax` is the value of the router's `ruleSyntax`; without it, each condition shows its version.
 ///
 /// # Errors
 ///
-/// Why it has no equivalent, in words that follow the name of a router.
-pub(super) fn read(rule: &str) -> Result<Matches, String> {
-    let mut parser = Parser { rest: rule.trim(), depth: 0 };
-    let ways = parser.any()?;
+/// Why nothing is known about the requests that match, in words that follow the name of a router.
+pub(super) fn parse(rule: &str, syntax: &str) -> Result<Rule, String> {
+    if rule.len() > LENGTH_MAX {
+        return Err(format!("its rule is longer than {LENGTH_MAX} bytes"));
+    }
+    let mut parser =
+        Parser { rest: rule.trim(), syntax, depth: 0, n_conditions: 0, unsupported: None };
+    let matcher = parser.disjunction(false)?;
     if !parser.rest.is_empty() {
         return Err(UNREADABLE.to_owned());
     }
-    let mut found: BTreeMap<String, Option<Vec<PathMatch>>> = BTreeMap::new();
-    for Way { hosts, path } in ways {
-        for host in hosts.unwrap_or_else(|| ["*".to_owned()].into()) {
-            let Some(path) = &path else {
-                found.insert(host, None);
-                continue;
-            };
-            if let Some(paths) = found.entry(host).or_insert_with(|| Some(Vec::new()))
-                && !paths.contains(path)
-            {
-                paths.push(path.clone());
-            }
-        }
-    }
-    if found.is_empty() {
-        return Err("its rule matches no request".to_owned());
-    }
-    Ok(found.into_iter().map(|(host, paths)| (host, paths.unwrap_or_default())).collect())
+    Ok(Rule { matcher, unsupported: parser.unsupported })
 }
 
+/// In its methods, `is_negated` says whether an odd number of `!` applies to the expression.
 struct Parser<'a> {
     rest: &'a str,
+    syntax: &'a str,
     depth: usize,
+    n_conditions: usize,
+    unsupported: Option<String>,
 }
 
-impl<'a> Parser<'a> {
-    fn eat(&mut self, sign: &str) -> bool {
-        let rest = self.rest.strip_prefix(sign);
+impl Parser<'_> {
+    fn eat(&mut self, token: &str) -> bool {
+        let rest = self.rest.strip_prefix(token);
         self.rest = rest.unwrap_or(self.rest).trim_start();
         rest.is_some()
     }
 
-    /// Reads conditions of which one must hold.
-    fn any(&mut self) -> Result<Vec<Way>, String> {
-        let mut ways = self.all()?;
+    fn disjunction(&mut self, is_negated: bool) -> Result<Matcher, String> {
+        let mut parts = vec![self.conjunction(is_negated)?];
         while self.eat("||") {
-            ways.extend(self.all()?);
-            bounded(ways.len())?;
+            parts.push(self.conjunction(is_negated)?);
         }
-        Ok(ways)
+        Ok(any(parts))
     }
 
-    /// Reads conditions that must all hold.
-    fn all(&mut self) -> Result<Vec<Way>, String> {
-        let mut ways = self.one()?;
+    fn conjunction(&mut self, is_negated: bool) -> Result<Matcher, String> {
+        let mut parts = vec![self.operand(is_negated)?];
         while self.eat("&&") {
-            let others = self.one()?;
-            bounded(ways.len().saturating_mul(others.len()))?;
-            let both = ways.iter().flat_map(|way| others.iter().filter_map(|other| way.and(other)));
-            ways = both.collect();
+            parts.push(self.operand(is_negated)?);
         }
-        Ok(ways)
+        Ok(all(parts))
     }
 
-    fn one(&mut self) -> Result<Vec<Way>, String> {
-        if self.rest.starts_with('!') {
-            return Err("its rule excludes requests, which muster does not support".to_owned());
+    fn operand(&mut self, is_negated: bool) -> Result<Matcher, String> {
+        let mut has_not = false;
+        while self.eat("!") {
+            has_not = !has_not;
         }
-        if self.eat("(") {
-            self.depth += 1;
-            if self.depth > DEPTH_MAX {
-                return Err(UNREADABLE.to_owned());
-            }
-            let ways = self.any()?;
-            self.depth -= 1;
-            return if self.eat(")") { Ok(ways) } else { Err(UNREADABLE.to_owned()) };
+        let matcher = match self.eat("(") {
+            true => self.group(is_negated != has_not)?,
+            false => self.call(is_negated != has_not)?,
+        };
+        Ok(if has_not { not(matcher) } else { matcher })
+    }
+
+    fn group(&mut self, is_negated: bool) -> Result<Matcher, String> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(format!("its rule is nested more than {DEPTH_MAX} levels deep"));
         }
+        let matcher = self.disjunction(is_negated)?;
+        self.depth -= 1;
+        if self.eat(")") { Ok(matcher) } else { Err(UNREADABLE.to_owned()) }
+    }
+
+    fn call(&mut self, is_negated: bool) -> Result<Matcher, String> {
         let (name, rest) = self.rest.split_once('(').ok_or(UNREADABLE)?;
+        let name = name.trim();
+        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(UNREADABLE.to_owned());
+        }
         self.rest = rest.trim_start();
-        condition(name.trim(), &self.values()?)
+        let arguments = self.arguments()?;
+        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let found = condition(&name.to_ascii_lowercase(), &arguments, self.syntax);
+        Ok(found.unwrap_or_else(|| {
+            let call = format!("{name}({})", arguments.join(", "));
+            self.unsupported.get_or_insert(format!("muster does not support `{call}` in its rule"));
+            // The value with which the whole rule matches the most requests.
+            Matcher::constant(!is_negated)
+        }))
     }
 
-    /// Reads the values of a condition, and the parenthesis behind them.
-    fn values(&mut self) -> Result<Vec<&'a str>, String> {
-        let mut values = Vec::new();
+    /// Parses the arguments of a condition, and the closing parenthesis.
+    fn arguments(&mut self) -> Result<Vec<String>, String> {
+        let mut arguments = Vec::new();
         loop {
-            let quote = self.rest.chars().next().filter(|c| matches!(c, '`' | '"' | '\''));
-            let quoted = quote.and_then(|quote| self.rest[1..].split_once(quote));
-            let (value, rest) = quoted.ok_or(UNREADABLE)?;
-            values.push(value.trim());
-            self.rest = rest.trim_start();
-            if self.eat(")") {
-                return Ok(values);
+            self.n_conditions += 1;
+            if self.n_conditions > CONDITIONS_MAX {
+                return Err(format!("its rule has more than {CONDITIONS_MAX} arguments"));
             }
-            if !self.eat(",") {
+            let (argument, rest) = string(self.rest).ok_or(UNREADABLE)?;
+            arguments.push(argument);
+            self.rest = rest.trim_start();
+            let has_comma = self.eat(",");
+            if self.eat(")") {
+                return Ok(arguments);
+            }
+            if !has_comma {
                 return Err(UNREADABLE.to_owned());
             }
         }
     }
 }
 
-fn bounded(n_ways: usize) -> Result<(), String> {
-    if n_ways > WAYS_MAX { Err("its rule is too long".to_owned()) } else { Ok(()) }
-}
-
-impl Way {
-    /// Returns the way that fulfils both. `None` if no request can.
-    fn and(&self, other: &Self) -> Option<Self> {
-        let hosts = match (&self.hosts, &other.hosts) {
-            (Some(own), Some(others)) => Some(own & others),
-            (own, others) => own.as_ref().or(others.as_ref()).cloned(),
-        };
-        let path = match (&self.path, &other.path) {
-            (Some(own), Some(other)) => Some(narrower(own, other)?.clone()),
-            (own, other) => own.as_ref().or(other.as_ref()).cloned(),
-        };
-        let is_possible = hosts.as_ref().is_none_or(|hosts| !hosts.is_empty());
-        is_possible.then_some(Self { hosts, path })
+/// Splits off a string literal. In double quotes, a backslash starts an escape.
+fn string(text: &str) -> Option<(String, &str)> {
+    let quote = text.chars().next().filter(|c| matches!(c, '`' | '"' | '\''))?;
+    if quote != '"' {
+        return text[1..].split_once(quote).map(|(value, rest)| (value.to_owned(), rest));
     }
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<String>();
+    let value = values.next()?.ok()?;
+    Some((value, &text[values.byte_offset()..]))
 }
 
-/// Returns the one of two matches that the other includes.
-pub(super) fn narrower<'a>(one: &'a PathMatch, other: &'a PathMatch) -> Option<&'a PathMatch> {
-    let includes = |wide: &PathMatch, narrow: &PathMatch| match (wide, narrow) {
-        (PathMatch::Exact(_), PathMatch::Prefix(_)) => false,
-        _ => wide.matches(narrow.text()),
-    };
-    match (includes(one, other), includes(other, one)) {
-        (true, _) => Some(other),
-        (false, true) => Some(one),
-        (false, false) => None,
-    }
-}
-
-fn condition(name: &str, values: &[&str]) -> Result<Vec<Way>, String> {
-    let name = name.to_ascii_lowercase();
-    match name.as_str() {
-        "host" | "hostheader" | "hostsni" | "hostregexp" | "hostsniregexp" => {
-            let host = |text: &&str| {
-                let host = match name.ends_with("regexp") {
-                    true => wildcard(text),
-                    false => Some(text.to_ascii_lowercase()).filter(|host| is_host(host)),
-                };
-                host.ok_or_else(|| format!("`{text}` in its rule is not a host name"))
-            };
-            let hosts: Result<BTreeSet<String>, String> = values.iter().map(host).collect();
-            Ok(vec![Way { hosts: Some(hosts?), path: None }])
-        }
-        "pathprefix" | "path" => {
-            let kind = if name == "path" { PathMatch::Exact } else { PathMatch::Prefix };
-            let way = |text: &&str| match *text {
-                "/" if name == "pathprefix" => Ok(Way::default()),
-                text if is_path(text) => Ok(Way { hosts: None, path: Some(kind(text.to_owned())) }),
-                text => Err(format!("`{text}` in its rule is not a plain path")),
-            };
-            values.iter().map(way).collect()
-        }
-        _ => Err(format!("its rule has the condition `{name}`, which muster does not support")),
-    }
-}
-
-/// Converts a pattern that stands for any first label of a name: `^.+\.example\.org$`, or `{name:.+}.example.org` in
-/// version 2.
-fn wildcard(pattern: &str) -> Option<String> {
-    let bare = pattern.trim_start_matches('^').trim_end_matches('$');
-    let (label, rest) = match bare.strip_prefix('{') {
-        Some(inside) => {
-            let (inside, rest) = inside.split_once('}')?;
-            let label = inside.split_once(':').map_or(".+", |(_, pattern)| pattern);
-            let rest = if rest.is_empty() { "" } else { rest.strip_prefix('.')? };
-            (label, rest.to_owned())
-        }
-        None => {
-            let (label, rest) = bare.split_once(r"\.").unwrap_or((bare, ""));
-            (label, rest.replace(r"\.", "."))
-        }
-    };
-    if !matches_all(label, &["a", "shop", "example"]) {
+/// Returns the matcher for a condition whose name is in lower case, or `None` if there is no equivalent.
+fn condition(name: &str, arguments: &[&str], syntax: &str) -> Option<Matcher> {
+    if arguments.contains(&"") {
         return None;
     }
-    if rest.is_empty() {
-        return matches_all(label, &["a.example.org"]).then(|| "*".to_owned());
+    let each = |one: &dyn Fn(&str) -> Option<Matcher>| {
+        arguments.iter().map(|text| one(text)).collect::<Option<Vec<_>>>()
+    };
+    let is_template = |text: &str| syntax != "v3" && has_variable(text);
+    let checked = |pattern: &str| regex(pattern).map(|_| pattern.to_owned());
+    let header = |name: &str, pattern: String| {
+        is_routable_header(name).then(|| Matcher::Header(name.to_ascii_lowercase(), pattern))
+    };
+    match (name, arguments) {
+        ("host" | "hostheader" | "hostsni", _) => each(&|text| {
+            let host = text.trim_end_matches('.').to_ascii_lowercase();
+            is_host(&host).then_some(Matcher::Host(host))
+        })
+        .map(any),
+        ("hostregexp" | "hostsniregexp", _) => each(&|text| {
+            let pattern = match is_template(text) || syntax == "v2" {
+                true => format!("{}$", template(text, "[^.]+", str::to_ascii_lowercase)?),
+                false => text.to_owned(),
+            };
+            checked(&pattern).map(Matcher::HostRegex)
+        })
+        .map(any),
+        ("path" | "pathprefix", _) => each(&|text| match (is_template(text), name == "path") {
+            _ if !text.starts_with('/') => None,
+            (true, is_whole) => {
+                let end = if is_whole { "$" } else { "" };
+                checked(&(template(text, "[^/]+", str::to_owned)? + end)).map(Matcher::PathRegex)
+            }
+            (false, true) => Some(Matcher::Path(text.to_owned())),
+            (false, false) => Some(Matcher::PathPrefix(text.to_owned())),
+        })
+        .map(any),
+        ("pathregexp", [pattern]) => checked(pattern).map(Matcher::PathRegex),
+        ("method", _) => each(&|text| Some(Matcher::Method(text.to_ascii_uppercase()))).map(any),
+        ("clientip", _) => each(&|text| network(text.trim()).map(Matcher::Client)).map(any),
+        ("header" | "headers", [name, value]) => header(name, checked(&literal(value))?),
+        ("headerregexp" | "headersregexp", [name, pattern]) => header(name, checked(pattern)?),
+        ("query", [first, ..]) if syntax != "v3" && first.contains('=') => each(&|pair| {
+            let (name, value) = pair.split_once('=').filter(|_| !has_variable(pair))?;
+            let pattern = if value.is_empty() { String::new() } else { checked(&literal(value))? };
+            Some(Matcher::Query(name.to_owned(), pattern))
+        })
+        .map(all),
+        ("query" | "queryregexp", [name]) => Some(Matcher::Query((*name).to_owned(), literal(""))),
+        ("query", [name, value]) => {
+            Some(Matcher::Query((*name).to_owned(), checked(&literal(value))?))
+        }
+        ("queryregexp", [name, pattern]) => {
+            Some(Matcher::Query((*name).to_owned(), checked(pattern)?))
+        }
+        _ => None,
     }
-    Some(format!("*.{}", rest.to_ascii_lowercase())).filter(|host| is_host(host))
+}
+
+/// Returns true for a template of version 2, such as `/users/{id:[0-9]+}`. `a{2}` is a regular expression.
+fn has_variable(text: &str) -> bool {
+    let starts_name = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
+    text.split('{').skip(1).any(starts_name)
+}
+
+/// Converts a template of version 2 to a regular expression that is anchored at the start. `default` is the expression
+/// for a variable without one, and `fixed` converts the text between variables.
+fn template(text: &str, default: &str, fixed: fn(&str) -> String) -> Option<String> {
+    let (mut pattern, mut rest) = ("^".to_owned(), text);
+    while let Some((before, inside)) = rest.split_once('{') {
+        let mut depth = 1;
+        let end = inside.find(|c| {
+            depth += i32::from(c == '{') - i32::from(c == '}');
+            depth == 0
+        })?;
+        let variable = inside[..end].split_once(':').map_or(default, |(_, own)| own);
+        pattern += &format!("{}(?:{variable})", regex_lite::escape(&fixed(before)));
+        rest = &inside[end + 1..];
+    }
+    Some(pattern + &regex_lite::escape(&fixed(rest)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use serde_json::json;
 
-    /// Returns the hosts with their paths, such as `a.de/x=,/y`. `=` marks an exact path.
-    fn shown(rule: &str) -> Option<String> {
+    use super::super::conditions::{for_host, hosts, route};
+    use super::*;
+    use muster_core::model::PathMatch;
+
+    /// Returns the hosts with their paths, such as `a.de/x=,/y`. `=` marks an exact path, and `?` a remaining matcher.
+    fn shown(rule: &str) -> String {
+        let matcher = parse(rule, "").unwrap().matcher;
         let path = |path: &PathMatch| match path {
             PathMatch::Prefix(text) => text.clone(),
             PathMatch::Exact(text) => format!("{text}="),
         };
-        let host = |(host, paths): (String, Vec<PathMatch>)| {
-            format!("{host}{}", paths.iter().map(path).collect::<Vec<_>>().join(","))
+        let host = |host: String| {
+            let route = route(&for_host(&matcher, &host), 0);
+            let paths: Vec<String> = route.paths.iter().map(path).collect();
+            format!("{host}{}{}", paths.join(","), route.matcher().map_or("", |_| "?"))
         };
-        let found = read(rule).ok()?;
-        Some(found.into_iter().map(host).collect::<Vec<_>>().join(" "))
+        hosts(&matcher).into_iter().map(host).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn rules_become_hosts_with_paths() {
+    fn rules_are_reduced_to_hosts_and_paths() {
         let cases = [
             ("Host(`a.b`)", "a.b"),
-            ("Host(`A`) || host(\"b\")", "a b"),
+            ("Host(`A.`) || host(\"b\")", "a b"),
             ("Host(`a`, `b`) && PathPrefix(`/x`,`/y`)", "a/x,/y b/x,/y"),
             ("(Host(`a`)) && (Path(`/x`))", "a/x="),
             ("Host(`a`) && (PathPrefix(`/x`) || Path(`/y`)) || Host(`b`)", "a/x,/y= b"),
             ("Host(`a`) && PathPrefix(`/x`) || Host(`a`)", "a"),
-            ("Host(`a`) && PathPrefix(`/x`) && PathPrefix(`/x/y`)", "a/x/y"),
+            ("Host(`a`) && PathPrefix(`/x`) && PathPrefix(`/xy`)", "a/xy"),
             ("Host(`a`) && Path(`/x`) && PathPrefix(`/x`)", "a/x="),
             ("(Host(`a`) || Host(`b`)) && Host(`b`)", "b"),
+            ("Host(`a`) && Host(`b`)", ""),
             ("PathPrefix(`/`)", "*"),
-            ("HostRegexp(`^.+\\.example\\.org$`)", "*.example.org"),
-            ("HostRegexp(`{name:[a-z]+}.example.org`)", "*.example.org"),
+            ("!(!Host(`a`) || !PathPrefix(`/x`))", "a/x"),
+            ("Host(`a`) && PathPrefix(`/x`) && !ClientIP(`10.0.0.0/8`)", "a/x?"),
+            ("HostRegexp(`^.+\\.example\\.org$`)", "*? *.example.org"),
+            ("HostRegexp(`{name}.Example.org`)", "*? *.example.org"),
+            ("HostRegexp(`{name:[a-z]+}.example.org`)", "*? *.example.org?"),
+            ("HostRegexp(`^(a|b)\\.org$`) && Host(`a.org`)", "a.org"),
             ("HostRegexp(`.*`) && PathPrefix(`/x`)", "*/x"),
         ];
         for (rule, expected) in cases {
-            assert_eq!(shown(rule).as_deref(), Some(expected), "{rule}");
+            assert_eq!(shown(rule), expected, "{rule}");
         }
     }
 
     #[test]
-    fn rules_without_an_equivalent_are_errors() {
-        let deep = "(".repeat(100_000);
-        let many = format!("({})", vec!["Host(`a`)"; 100].join("||"));
-        let long = format!("{many} && {many}");
-        for rule in [
-            "",
-            "nonsense",
-            "Host(`a`",
-            "Host(`a`))",
-            "Host(a)",
-            "Host:a.b",
-            "Host(``)",
-            "Host(`a`) && !Path(`/x`)",
-            "Host(`a`) && ClientIP(`10.0.0.0/8`)",
-            "Host(`a`) && Host(`b`)",
-            "Host(`a`) && Path(`/{id}`)",
-            "HostRegexp(`^(a|b)\\.example\\.org$`)",
-            "HostRegexp(`[`)",
-            &deep,
-            &long,
+    fn conditions_of_both_versions_become_matchers() {
+        for (rule, expected) in [
+            ("PathRegexp(\"\\\\.php$\")", json!({"path_regex": "\\.php$"})),
+            ("Path(`/{id:[0-9]{2}}/x`)", json!({"path_regex": "^/(?:[0-9]{2})/x$"})),
+            ("!Method(`get`)", json!({"not": {"method": "GET"}})),
+            ("ClientIP(`10.0.0.1`)", json!({"client": "10.0.0.1/32"})),
+            ("Headers(`X-A`, `b.c`)", json!({"header": ["x-a", "^b\\.c$"]})),
+            ("Query(`a`, `b`)", json!({"query": ["a", "^b$"]})),
+            ("Query(`a=b`)", json!({"query": ["a", "^b$"]})),
+            ("Query(`a`)", json!({"query": ["a", "^$"]})),
         ] {
-            assert!(read(rule).is_err(), "{rule:.40}");
+            let Rule { matcher, unsupported } = parse(rule, "").unwrap();
+            assert_eq!((json!(matcher), unsupported), (expected, None), "{rule}");
+        }
+    }
+
+    #[test]
+    fn unsupported_condition_widens_the_rule() {
+        for (rule, expected) in [
+            ("Host(`a`) && Country(`DE`)", "a"),
+            ("Host(`a`) && !PathRegexp(`\\pL`)", "a"),
+            ("Host(`a`) && !(Header(`X-Real-Ip`, `1.2.3.4`) || !Path(`/x`))", "a/x="),
+            ("Host(`a`) || HostRegexp(`[`)", "*"),
+        ] {
+            assert!(parse(rule, "").unwrap().unsupported.is_some(), "{rule}");
+            assert_eq!(shown(rule), expected, "{rule}");
+        }
+    }
+
+    #[test]
+    fn malformed_or_huge_rules_are_errors() {
+        let deep = "(".repeat(10_000);
+        let many = vec!["Host(`a`)"; 201].join("||");
+        for rule in ["", "nonsense", "Host(`a`", "Host(`a`))", "Host(a)", "Host:a.b", &deep, &many]
+        {
+            assert!(parse(rule, "").is_err(), "{rule:.40}");
         }
     }
 }

@@ -59,6 +59,13 @@ pub(super) fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_part)
 }
 
+/// Returns true for a header that may select a route. Proxies replace the others before they match a request, and the
+/// ingress only does so afterwards.
+pub(super) fn is_routable_header(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    is_token(&name) && !name.starts_with("x-forwarded-") && name != "x-real-ip" && name != "host"
+}
+
 /// Returns true for a value that a header can have.
 pub(super) fn is_header_value(text: &str) -> bool {
     text.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte))

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::*;
 use super::{context, project, web};
+use muster_core::model::Route;
 
 const ANNA: &str = "anna:$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy";
 const BOB: &str = "bob:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
@@ -14,15 +15,34 @@ fn translated(services: Value) -> Translation {
     translate(&project(json!({"name": "app", "services": services})), &context())
 }
 
-/// Returns the routes of a service, without their origin.
-fn routes(translation: &Translation, service: &str) -> Vec<Value> {
+/// Returns the routes of a service that are closed, or the others. They have no origin and no rank.
+fn routes_of(translation: &Translation, service: &str, is_closed: bool) -> Vec<Value> {
     let deployment = &translation.revision.deployments[&ServiceName::new(service)];
-    let route = |route| {
-        let mut value = serde_json::to_value(route).unwrap();
-        value.as_object_mut().unwrap().remove("origin");
+    let route = |route: &Route| {
+        let plain = Route { origin: <_>::default(), rule: None, ..route.clone() };
+        let mut value = serde_json::to_value(plain).unwrap();
+        if let Some(matcher) = route.matcher() {
+            value["matcher"] = json!(matcher);
+        }
+        if is_closed {
+            value
+                .as_object_mut()
+                .unwrap()
+                .retain(|key, _| !matches!(key.as_str(), "filters" | "port"));
+        }
         value
     };
-    deployment.routes.iter().map(route).collect()
+    deployment.routes.iter().filter(|route| route.is_closed() == is_closed).map(route).collect()
+}
+
+/// Returns the routes that a service serves.
+fn routes(translation: &Translation, service: &str) -> Vec<Value> {
+    routes_of(translation, service, false)
+}
+
+/// Returns the closed routes of a service with these labels.
+fn closed(labels: Value) -> Vec<Value> {
+    routes_of(&translate(&web(json!({"labels": labels})), &context()), "web", true)
 }
 
 /// Returns all notes and refusals, except informative ones.
@@ -180,7 +200,8 @@ fn what_protects_a_router_is_never_lost() {
     let (found, said) = lossy(traefik(json!({"routers.r.middlewares": "authelia@file"})));
     assert_eq!(found, [Value::Null; 0]);
     let expected = "ignored services.web.labels: router `r` is left out: its middleware \
-                    `authelia@file` is not defined in this project, and could protect it";
+                    `authelia@file` is not defined in this project, and could protect it; requests \
+                    that it might match are refused";
     assert_eq!(said, [expected]);
     for (key, value) in [
         ("basicauth.usersfile", "/users"),
@@ -191,22 +212,92 @@ fn what_protects_a_router_is_never_lost() {
         ("plugin.bouncer.enabled", "true"),
         ("replacepath.path", "/public"),
         ("chain.middlewares", "m"),
+        ("chain.middleware", "m"),
+        ("headers.allowedhosts", "b.de"),
     ] {
         let mut labels = json!({"routers.r.middlewares": "m"});
         labels[format!("middlewares.m.{key}")] = json!(value);
-        let (found, said) = lossy(traefik(labels));
+        let (found, said) = lossy(traefik(labels.clone()));
         assert_eq!((found.len(), said.len()), (0, 1), "{key}: {said:?}");
+        assert_eq!(closed(traefik(labels)), [json!({"hosts": ["a.de"]})], "{key}");
     }
-    // Another router of the container must not serve the same pages.
-    let (found, said) = lossy(traefik(json!({
-        "routers.admin.rule": "Host(`a.de`) && PathPrefix(`/admin`)", "routers.admin.tls": "true",
-        "routers.admin.middlewares": "authelia@file", "routers.r.service": "s",
-        "routers.admin.service": "s", "services.s.loadbalancer.server.port": "80",
-    })));
-    let closed = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin"}], "port": 80,
-        "filters": {"clients": ["255.255.255.255/32"]}});
-    assert_eq!(found, [closed, json!({"hosts": ["a.de"], "port": 80})]);
-    assert_eq!(said.len(), 1);
+}
+
+#[test]
+fn protected_router_that_cannot_be_translated_closes_what_it_might_match() {
+    let admin = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin"}]});
+    let whole = json!({"hosts": ["a.de"]});
+    let rule = "Host(`a.de`) && PathPrefix(`/admin`)";
+    for (rule, (option, value), expected) in [
+        (rule, ("middlewares", "authelia@file"), Some(&admin)),
+        (rule, ("middleware", "pw"), Some(&admin)),
+        (rule, ("service", "noop@internal"), Some(&admin)),
+        (rule, ("tls.options", "mtls@file"), Some(&admin)),
+        (&format!("{rule} && !Country(`DE`)"), ("middlewares", "pw"), Some(&admin)),
+        ("Host(`a.de`) && PathRegexp(`\\pL`)", ("middlewares", "pw"), Some(&whole)),
+        ("Host(`a.de`) && (", ("middlewares", "pw"), Some(&whole)),
+        ("Host(`a.de`) && Country(`DE`)", ("priority", "0"), None),
+    ] {
+        let mut labels = json!({"routers.admin.rule": rule, "routers.admin.tls": "true",
+            "middlewares.pw.basicauth.users": ANNA});
+        labels[format!("routers.admin.{option}")] = json!(value);
+        let (found, said) = lossy(traefik(labels.clone()));
+        assert_eq!((found.len(), said.len()), (1, 1), "{labels}: {said:?}");
+        assert_eq!(closed(traefik(labels.clone())).first(), expected, "{labels}");
+    }
+}
+
+#[test]
+fn protected_router_on_an_unknown_entry_point_closes_routers_that_listen_on_all() {
+    let labels = |entry_points: &str| {
+        traefik(
+            json!({"routers.r.entrypoints": entry_points, "middlewares.pw.basicauth.users": ANNA,
+            "routers.admin.rule": "Host(`a.de`) && Path(`/admin`)", "routers.admin.tls": "true",
+            "routers.admin.entrypoints": "secure", "routers.admin.middlewares": "pw"}),
+        )
+    };
+    assert_eq!(closed(labels("")), [json!({"hosts": ["a.de"], "paths": [{"exact": "/admin"}]})]);
+    assert_eq!(closed(labels("websecure")), [Value::Null; 0]);
+}
+
+#[test]
+fn protected_router_of_an_unreachable_service_stays_closed() {
+    let labels =
+        traefik(json!({"routers.r.middlewares": "pw", "middlewares.pw.basicauth.users": ANNA}));
+    let service = json!({"network_mode": "service:db", "labels": labels});
+    let translation = translate(&web(service), &context());
+    assert_eq!(routes_of(&translation, "web", true), [json!({"hosts": ["a.de"]})]);
+}
+
+#[test]
+fn conditions_beyond_hosts_and_paths_become_a_matcher() {
+    let rule = "Host(`a.de`) && PathPrefix(`/admin`) && !ClientIP(`192.168.0.0/16`)";
+    let matcher =
+        json!({"all": [{"path_prefix": "/admin"}, {"not": {"client": "192.168.0.0/16"}}]});
+    let expected = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin"}], "matcher": matcher});
+    assert_eq!(of_labels(traefik(json!({"routers.r.rule": rule}))), [expected]);
+}
+
+#[test]
+fn removeheader_keeps_the_password_from_the_container() {
+    let labels =
+        traefik(json!({"routers.r.middlewares": "pw", "middlewares.pw.basicauth.users": ANNA,
+        "middlewares.pw.basicauth.removeheader": "true"}));
+    assert_eq!(of_labels(labels)[0]["filters"]["request_headers"], json!({"authorization": ""}));
+}
+
+#[test]
+fn caddy_guards_apply_to_the_requests_of_their_matcher() {
+    let labels = json!({"caddy": "a.de", "caddy.reverse_proxy": "{{upstreams}}",
+        "caddy.basic_auth": "/Admin/*", "caddy.basic_auth.anna": &ANNA[5..], "caddy.respond": "/internal* 403"});
+    let (found, said) = lossy(labels.clone());
+    let admin = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin/"}], "port": 80,
+        "filters": {"users": [ANNA]}});
+    assert_eq!(found, [admin, json!({"hosts": ["a.de"], "port": 80})]);
+    assert_eq!(closed(labels), [json!({"hosts": ["a.de"], "paths": [{"prefix": "/internal"}]})]);
+    let expected = "ignored services.web.labels: site `a.de` refuses some requests: `respond` is \
+                    not supported here, and could protect it";
+    assert_eq!(said, [expected]);
 }
 
 #[test]
@@ -222,7 +313,7 @@ fn what_a_site_can_do_without_is_reported() {
     for labels in [
         json!({"traefik.enable": "true"}),
         json!({"traefik.frontend.rule": "Host:a.de"}),
-        json!({"traefik.http.routers.r.rule": "Host(`a.de`) && Method(`GET`)"}),
+        json!({"traefik.http.routers.r.rule": "Host(`a.de`) && Country(`DE`)"}),
         traefik(json!({"routers.r.entrypoints": "internal"})),
         traefik(json!({"routers.r.service": "api@internal"})),
         json!({"traefik.tcp.routers.r.rule": "HostSNI(`*`)", "traefik.tcp.routers.r.entrypoints": "mqtt"}),
@@ -241,26 +332,30 @@ fn sites_of_caddy_become_routes() {
     let cases = [
         (json!({"caddy.reverse_proxy": "{{upstreams 8080}}"}), json!([{"port": 8080}])),
         (
+            json!({"caddy.reverse_proxy": "{{upstreams https}}"}),
+            json!([{"port": 443, "upstream": "https"}]),
+        ),
+        (
             json!({"caddy.reverse_proxy": "{{upstreams https 8443}}"}),
             json!([{"port": 8443, "upstream": "https"}]),
         ),
         (
             json!({"caddy.reverse_proxy": "/api/* h2c://{{upstreams 81}}", "caddy.tls": "internal"}),
-            json!([{"port": 81, "upstream": "h2c", "paths": [{"prefix": "/api"}], "tls": "local"}]),
+            json!([{"port": 81, "upstream": "h2c", "paths": [{"prefix": "/api/"}], "tls": "local"}]),
         ),
         (
             json!({"caddy.0_handle_path": "/api/*", "caddy.0_handle_path.reverse_proxy": "{{upstreams 81}}",
                 "caddy.1_handle.reverse_proxy": "{{upstreams 82}}", "caddy.basic_auth.anna": &ANNA[5..],
                 "caddy.0_handle_path.header": "-Server"}),
             json!([
-                {"port": 81, "paths": [{"prefix": "/api"}], "filters": {"users": [ANNA],
+                {"port": 81, "paths": [{"prefix": "/api/"}], "filters": {"users": [ANNA],
                     "strip_prefixes": ["/api"], "response_headers": {"Server": ""}}},
                 {"port": 82, "filters": {"users": [ANNA]}},
             ]),
         ),
         (
             json!({"caddy.encode": "gzip zstd", "caddy.reverse_proxy": "{{upstreams}}"}),
-            json!([{"filters": {"compress": true}}]),
+            json!([{"port": 80, "filters": {"compress": true}}]),
         ),
         (
             json!({"caddy.redir": "https://b.de{uri} permanent"}),
@@ -270,7 +365,7 @@ fn sites_of_caddy_become_routes() {
             json!({"caddy.forward_auth": "db:9091", "caddy.forward_auth.uri": "/verify",
                 "caddy.forward_auth.copy_headers": "Remote-User", "caddy.reverse_proxy": "{{upstreams}}",
                 "caddy.header.X-Frame-Options": "\"DENY\""}),
-            json!([{"filters": {"forward_auth": {"address": "http://db:9091/verify", "headers": ["Remote-User"]},
+            json!([{"port": 80, "filters": {"forward_auth": {"address": "http://db:9091/verify", "headers": ["Remote-User"]},
                 "response_headers": {"X-Frame-Options": "DENY"}}}]),
         ),
     ];
@@ -281,7 +376,10 @@ fn sites_of_caddy_become_routes() {
     }
     let two = json!({"caddy_0": "http://a.de", "caddy_0.reverse_proxy": "{{upstreams}}",
         "caddy_1": "b.de, c.de", "caddy_1.reverse_proxy": "{{upstreams}}"});
-    let expected = [json!({"hosts": ["a.de"], "tls": "http"}), json!({"hosts": ["b.de", "c.de"]})];
+    let expected = [
+        json!({"hosts": ["a.de"], "port": 80, "tls": "http"}),
+        json!({"hosts": ["b.de", "c.de"], "port": 80}),
+    ];
     assert_eq!(of_labels(two), expected);
 }
 
