@@ -1,7 +1,7 @@
 # Everything a developer runs. Thin: what takes more than a line is in tests/cluster/*.sh.
 .DEFAULT_GOAL := help
 .PHONY: help setup build test test-engines test-upgrade chaos lint check docs parity behave export-check demo lab bench
-.PHONY: examples package conform sim scale fuzz clean
+.PHONY: examples proxies package conform sim scale fuzz clean
 
 CARGO ?= cargo
 HOSTS ?=
@@ -70,6 +70,9 @@ behave: setup build ## Compare what services see and reach with Docker Compose: 
 	@python3 -B tests/behave $(if $(CORPUS),--corpus "$(CORPUS)") $(if $(RESULTS),--results "$(RESULTS)") \
 		$(if $(AGAIN),--again) $(FILES)
 
+proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy: SEEDS=200 SEED=1
+	@MUSTER_PROXIES_SEEDS=$(SEEDS) MUSTER_PROXIES_SEED=$(SEED) $(CARGO) test --workspace --locked --test proxies
+
 export-check: build ## Export a corpus and have schemas, helm and kubectl judge it: CORPUS=folder with files.tsv
 	@tests/kubernetes/run.sh "$(CORPUS)"
 
@@ -105,7 +108,7 @@ scale: ## Simulate 1000 hosts and a year of updates, which takes long: HOSTS=100
 	@MUSTER_SIM_HOSTS=$(HOSTS) $(CARGO) test $(OPTIMISED) --locked \
 		-p muster --test sim -- --ignored --nocapture --test-threads=1 scale_$(PART)
 
-fuzz: ## Feed broken input to the loader: TARGET=load SECONDS=60
+fuzz: ## Feed broken input to a parser: TARGET=load SECONDS=60
 	@tests/fuzz/run.sh $(TARGET) $(SECONDS)
 
 clean: ## Remove the build, the lab and its images

@@ -145,6 +145,8 @@ fn what_was_found_is_mended() {
     let found = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/found");
     let all = TARGETS.into_iter().chain(muster::agent::fuzzing::TARGETS);
     let all = all.chain(muster::overlay::fuzzing::TARGETS).chain(muster_dns::fuzzing::TARGETS);
+    let all = all.chain(muster::ingress::fuzzing::TARGETS);
+    let all = all.chain(muster::translate::ingress::fuzzing::TARGETS);
     for (name, target) in all {
         let files = files(&found.join(name));
         assert!(!files.is_empty(), "`{name}` has no inputs");
