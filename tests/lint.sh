@@ -14,7 +14,7 @@ if has ruff "style of Python" "pipx install ruff"; then
   ruff format --check --quiet
 fi
 if has mypy "types of Python" "pipx install mypy"; then
-  for tool in tests/behave tests/cluster/chaos; do mypy --strict --no-error-summary "$tool"; done
+  for tool in tests/behave tests/cluster/chaos tests/cluster/ingress_rate.py; do mypy --strict --no-error-summary "$tool"; done
   mypy --strict --no-error-summary --package tests.examples
   # Playwright's types are only known after `make setup`.
   if [[ -x target/dashboard-tools/bin/python ]]; then
