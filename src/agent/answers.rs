@@ -8,11 +8,12 @@ use super::clock::wall_millis;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Answer, Request, decode, encode};
+use super::tokens::{self, validity};
 use crate::api::{ApiError, Submitted};
 use crate::docker::Engine;
 use crate::doctor::{self, Standing};
 use crate::logic::Delta;
-use crate::logic::core::Event;
+use crate::logic::core::{Core, Event};
 use crate::model::HostId;
 use crate::network;
 use crate::swarm::By;
@@ -138,6 +139,18 @@ impl<E: Engine> Agent<E> {
             Request::GitChecks => Answer::GitChecks(self.git.checks()),
             Request::Check => Answer::Findings(self.check_here(cluster).await),
             Request::Fix => Answer::Findings(doctor::fix(Standing::Member).await),
+            Request::Tokens => {
+                tokens::list_here(cluster).await.map_or_else(Answer::Refused, Answer::Tokens)
+            }
+            Request::RevokeToken(id) => {
+                tokens::revoke_here(cluster, &id).await.map_or_else(Answer::Refused, Answer::Tokens)
+            }
+            Request::CheckToken(token) => {
+                let check =
+                    move |core: &Core| validity::check_removals(core.state(), &from, &token);
+                let checked = cluster.core.look(check).await;
+                checked.map_or_else(Answer::Refused, |valid| Answer::TokenEnded(valid.err()))
+            }
         }
     }
 }
@@ -177,6 +190,9 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::GitChecks
         | Request::Check
         | Request::Fix
+        | Request::Tokens
+        | Request::RevokeToken(_)
+        | Request::CheckToken(_)
         | Request::Clock => return None,
     };
     Some(ApiError::user(format!("host `{from}` may not write a record of host `{owner}`")))

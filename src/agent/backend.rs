@@ -11,7 +11,7 @@ use super::audit::Changed;
 use super::cluster::MEETING;
 use super::handle::Agent;
 use super::projects::confine;
-use super::{history, hosts, networks, operators, setup, views};
+use super::{history, hosts, networks, operators, setup, tokens, views};
 use crate::api::{
     ApiError, AppDetail, AppStats, AppSummary, Asker, AuditLog, Authority, AutoscaleView, Backend,
     Difference, EventsQuery, Happening, HostChange, HostChanged, HostDetail, HostPlan, ImageKnown,
@@ -52,7 +52,7 @@ impl<E: Engine> Backend for Agent<E> {
             ));
         }
         let lifetime = Duration::from_secs(ttl_seconds);
-        let token = cluster.create_token(lifetime, Purpose::Host, uses, asker.by()).await?;
+        let token = tokens::create(&cluster, asker, lifetime, Purpose::Host, uses).await?;
         Ok(Token { token, ttl_seconds, uses })
     }
 

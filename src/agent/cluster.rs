@@ -38,7 +38,7 @@ use crate::model::{HostId, Liveness, Overlay, PublishedPort, Subnets};
 use crate::network;
 use crate::overlay::Tunnels;
 use crate::supervisor::Supervisor;
-use crate::swarm::{By, Identity, Purpose, Store, Terms, Tokens, Transport};
+use crate::swarm::{By, Dependencies, Identity, Purpose, Store, Terms, Tokens, Transport};
 use crate::telemetry::chain;
 
 /// Maximum time that other members get to respond after this host has joined or its agent has started.
@@ -190,8 +190,10 @@ impl<E: Engine> Cluster<E> {
         purpose: Purpose,
         uses: u32,
         by: By,
+        dependencies: Dependencies,
     ) -> Result<String, ApiError> {
-        let (tokens, identity) = (self.tokens.clone(), self.transport.identity());
+        let (tokens, identity) =
+            (self.tokens.depending_on(dependencies), self.transport.identity());
         let terms = Terms { now: self.core.now().wall, lifetime, uses };
         let main = self.core.look(|core| core.facts().address).await?;
         let advertised = self.addresses.borrow().advertised.clone();

@@ -6,7 +6,7 @@
 mod links;
 mod serving;
 mod sessions;
-mod stored;
+pub(super) mod stored;
 
 use async_trait::async_trait;
 
@@ -119,13 +119,7 @@ async fn revoke<E: Engine>(
     cluster: &Cluster<E>,
     name: &str,
 ) -> Result<StoredChanged, ApiError> {
-    let now = cluster.core.now().wall;
-    let sessions = cluster.core.look(move |core| Session::all(core.state(), now)).await?;
-    let mut last = None;
-    for (slot, _) in sessions.iter().filter(|(_, session)| session.name == name) {
-        last = Some(agent.write_stored(cluster, stored::name(slot), None::<&()>, |_| true).await?);
-    }
-    last.ok_or_else(|| ApiError {
+    stored::end_sessions(agent, cluster, name).await?.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
         message: format!("`{name}` has no session or link"),
         hint: Some("run `muster dashboard sessions` to see all of them".to_owned()),

@@ -75,9 +75,12 @@ impl<E: Engine> Inbox<E> {
                     self.cluster.core.event(Event::Removed(self.cluster.host.clone())).await;
                 }
                 Incoming::Join { address, hello, reply } => {
-                    let cluster = Arc::clone(&self.cluster);
+                    let (agent, cluster) = (self.agent.clone(), Arc::clone(&self.cluster));
                     self.cluster.supervisor.spawn_until_stop("admit", async move {
-                        let welcome = admission::admit(&cluster, address, hello).await;
+                        let welcome = match agent.check_token(&cluster, &hello.host).await {
+                            Ok(()) => admission::admit(&cluster, address, hello).await,
+                            Err(refused) => Err(refused),
+                        };
                         // A client that disconnected retries with another token.
                         let _ = reply.send(welcome);
                     });

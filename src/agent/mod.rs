@@ -99,6 +99,7 @@ mod stats;
 mod stored;
 mod streams;
 mod submit;
+mod tokens;
 mod trends;
 mod volume_backups;
 mod volumes;

@@ -7,8 +7,10 @@ use bytes::Bytes;
 
 use super::audit::Changed;
 use super::cluster::Cluster;
+use super::dashboard::stored::end_sessions;
 use super::handle::Agent;
 use super::rpc::encode;
+use super::tokens;
 use crate::api::{
     ApiError, Asker, ErrorKind, Greeting, OperatorRemoved, OperatorRequest, OperatorToken,
     OperatorView, RenewRequest, Renewal, did_you_mean,
@@ -16,7 +18,7 @@ use crate::api::{
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::model::{HostId, Liveness, Operator};
-use crate::swarm::{Caller, Invitation, JoinRefused, Purpose};
+use crate::swarm::{BROWSER, Caller, Invitation, JoinRefused, Purpose};
 
 /// Maximum length of a name.
 const NAME_MAX: usize = 63;
@@ -53,10 +55,9 @@ pub(super) async fn invite<E: Engine>(
     if let Some(id) = cluster.core.look(move |core| named(core, &wanted)).await? {
         return Err(taken(&name, &id));
     }
-    let by = asker.by();
-    let invitation = Invitation { name: name.clone(), role, invited_by: by.who.clone() };
+    let invitation = Invitation { name: name.clone(), role, invited_by: asker.by().who };
     let lifetime = Duration::from_secs(ttl_seconds);
-    let token = cluster.create_token(lifetime, Purpose::Operator(invitation), 1, by).await?;
+    let token = tokens::create(cluster, asker, lifetime, Purpose::Operator(invitation), 1).await?;
     Ok(OperatorToken { token, name, role, ttl_seconds })
 }
 
@@ -107,6 +108,7 @@ impl<E: Engine> Agent<E> {
         invitation: Invitation,
     ) -> Result<Bytes, JoinRefused> {
         let refused = |error: ApiError| JoinRefused { message: error.message, hint: error.hint };
+        self.check_token(cluster, &id).await?;
         let Invitation { name, role, invited_by } = invitation;
         let (asked, key) = (name.clone(), id.clone());
         let look = cluster.core.look(move |core| {
@@ -159,13 +161,17 @@ impl<E: Engine> Agent<E> {
     ) -> Result<OperatorRemoved, ApiError> {
         let wanted = operator.to_owned();
         let (id, name) = cluster.core.look(move |core| find(core, &wanted)).await??;
-        if matches!(asker, Asker::Operator(caller) if caller.id == id) {
+        let is_own = |caller: &Caller| {
+            caller.id == id || caller.id.as_str() == BROWSER && caller.name == name
+        };
+        if matches!(asker, Asker::Operator(caller) if is_own(caller)) {
             // The operator would not receive the response.
             return Err(ApiError::user("an operator cannot remove itself")
                 .hint("ask another operator, or run this on a cluster host"));
         }
-        // Revoke roles first: the command cannot be retried once the operator is removed.
+        // Revoke what belongs to the name first: the command cannot be retried once the operator is removed.
         self.revoke_roles(cluster, &name).await?;
+        end_sessions(self, cluster, &name).await?;
         let (stored, alive) = self.refuse_key(cluster, id.clone()).await?;
         tracing::warn!(%id, name, "removed an operator from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })

@@ -70,7 +70,7 @@ async fn answer<E: Engine>(cluster: &Cluster<E>, ask: &Ask) -> Reply {
         Verb::Add => {
             let by = By { who: "provider".to_owned(), from: "agent".to_owned() };
             let lifetime = ask.limit + ask.join_within;
-            match cluster.create_token(lifetime, Purpose::Host, 1, by).await {
+            match cluster.create_token(lifetime, Purpose::Host, 1, by, <_>::default()).await {
                 Ok(token) => Some(token),
                 Err(error) => return refused(error.to_string()),
             }

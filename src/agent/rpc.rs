@@ -13,7 +13,7 @@ use super::trends::history::Window;
 use crate::api::{
     ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, Found, HostBackedUp,
     HostStats, ImageView, LogsQuery, RemoveImages, RemoveVolumes, RemovedImage, RemovedVolume,
-    Series, SubmitRequest, Submitted, VolumeCopied, VolumeView,
+    Series, SubmitRequest, Submitted, TokenView, VolumeCopied, VolumeView,
 };
 use crate::docker::BuildImage;
 use crate::logic::Delta;
@@ -22,7 +22,7 @@ use crate::model::{
     AppName, Challenge, DataCopies, Hook, HostId, PublishedPort, Receiver, ReplicaId, ServiceName,
     Snapshot, StoredName, TerminalSize, WallSeconds,
 };
-use crate::swarm::{By, Succession};
+use crate::swarm::{By, Issued, Succession};
 
 /// A request with one response.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -119,6 +119,12 @@ pub(super) enum Request {
     Check,
     /// Lets the host repair what is safe to repair.
     Fix,
+    /// Returns the host's tokens that can still be used.
+    Tokens,
+    /// Revokes the token with this id, if the host has issued it.
+    RevokeToken(String),
+    /// Returns whether a token of the requesting host has ended because somebody was removed.
+    CheckToken(Box<Issued>),
 }
 
 /// Volumes of an app to restore on a host.
@@ -167,6 +173,9 @@ impl Request {
             Self::GitChecks => "git checks",
             Self::Check => "check",
             Self::Fix => "fix",
+            Self::Tokens => "tokens",
+            Self::RevokeToken(_) => "revoke token",
+            Self::CheckToken(_) => "check token",
         }
     }
 }
@@ -223,6 +232,10 @@ pub(super) enum Answer {
     GitChecks(BTreeMap<AppName, WallSeconds>),
     /// To [`Request::Check`] and [`Request::Fix`].
     Findings(Vec<Finding>),
+    /// To [`Request::Tokens`] and [`Request::RevokeToken`].
+    Tokens(Vec<TokenView>),
+    /// To [`Request::CheckToken`]: the reason, if it has ended.
+    TokenEnded(Option<ApiError>),
     /// The request was rejected.
     Refused(ApiError),
 }

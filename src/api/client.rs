@@ -36,6 +36,7 @@ mod images;
 mod projects;
 mod stored;
 mod streams;
+mod tokens;
 mod volume_backups;
 mod volumes;
 mod web_addresses;

@@ -20,6 +20,7 @@ mod seeing;
 mod shown;
 mod state;
 mod stored;
+mod tokens;
 mod trends;
 mod volume_backups;
 mod volumes;

@@ -36,6 +36,7 @@ mod projects;
 mod secrets;
 mod shared;
 mod stats;
+mod tokens;
 mod trends;
 mod types;
 mod unknown;
@@ -56,6 +57,7 @@ pub use paths::*;
 pub use permissions::{Me, forbidden};
 pub use projects::*;
 pub use stats::*;
+pub use tokens::*;
 pub use trends::*;
 pub use tunnel::ForwardRequest;
 pub use types::*;
@@ -286,6 +288,7 @@ pub trait Backend:
     + LogSinks
     + Checks
     + Dashboard
+    + IssuedTokens
     + Trends
     + GitDeploys
     + Projects

@@ -27,14 +27,14 @@ use axum::extract::{Path, Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Extension, Router};
+use axum::{Extension, Router, middleware};
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use self::bodies::{json, with_body};
+use self::bodies::{json, rejection_as_error, with_body};
 use super::access::{Access, Asker, Route};
 use super::shared::{Asker_, Me_, Shared, Shared_};
-use super::{ApiError, Backend, ErrorKind, RemoveRequest, secrets};
+use super::{ApiError, Backend, ErrorKind, RemoveRequest, RemoveToken, secrets};
 use crate::model::{AppName, Role};
 
 /// Default path that Prometheus scrapes.
@@ -80,6 +80,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Access::Here, "/v1/backup", get(backups::backup)),
         Route::new(Access::Here, "/v1/restore", post(backups::restore)),
         change("/v1/tokens", post(create_token)),
+        look("/v1/tokens/all", get(async |State(s): Shared_| json(s.backend.tokens().await))),
+        change("/v1/tokens/remove", post(remove_token)),
         look("/v1/operators", get(operators)),
         change("/v1/operators/create", post(create_operator)),
         change("/v1/operators/remove", post(remove_operator)),
@@ -200,6 +202,10 @@ async fn leave(State(shared): Shared_, body: Body) -> Response {
 
 async fn create_token(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
     with_body(body, async |request| shared.backend.create_token(&asker, request).await).await
+}
+
+async fn remove_token(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |RemoveToken { id }| shared.backend.remove_token(&asker, &id).await).await
 }
 
 #[derive(Deserialize)]

@@ -33,6 +33,9 @@ enum OperatorCommand {
     /// List operators
     Ls,
     /// Remove an operator; this ends open connections within seconds
+    ///
+    /// It also ends the person's dashboard sessions, and the tokens, invitations and links that the person has created.
+    /// Hosts and people that have already used a token or an invitation keep their access.
     Rm {
         /// Name, or id of the key
         operator: String,

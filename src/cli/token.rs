@@ -1,12 +1,15 @@
-//! `muster token create`.
+//! `muster token`.
 
 use std::time::Duration;
 
 use super::errors::{CliError, Outcome};
+use super::reopen::say_silent;
+use super::show::Column;
 use super::{Context, args, show};
-use crate::api::TokenRequest;
+use crate::api::{RemoveToken, TokenRequest, TokenView};
+use crate::swarm::{Token, TokenError};
 
-/// Create tokens for new hosts
+/// Create tokens for new hosts; list and revoke tokens and invitations
 #[derive(Debug, clap::Args)]
 pub(super) struct TokenArgs {
     #[command(subcommand)]
@@ -25,14 +28,32 @@ enum TokenCommand {
         #[arg(long, value_name = "TIME", default_value = "15m", value_parser = args::duration)]
         ttl: Duration,
     },
+    /// List the tokens for hosts and the invitations for people that can still be used
+    ///
+    /// It asks all hosts, and never shows a secret.
+    Ls,
+    /// Revoke a token or an invitation
+    ///
+    /// Hosts and people that have already used it keep their access.
+    Rm {
+        /// An id from `muster token ls`, or the token itself
+        token: String,
+    },
 }
 
 pub(super) async fn run(args: TokenArgs, context: &Context) -> Result<Outcome, CliError> {
-    let TokenCommand::Create { reusable, ttl } = args.command;
+    match args.command {
+        TokenCommand::Create { reusable, ttl } => create(reusable, ttl, context).await,
+        TokenCommand::Ls => list(context).await,
+        TokenCommand::Rm { token } => remove(token, context).await,
+    }
+}
+
+async fn create(uses: u32, ttl: Duration, context: &Context) -> Result<Outcome, CliError> {
     if ttl.as_secs() == 0 {
         return Err(CliError::user("a token must be valid for at least a second"));
     }
-    let request = TokenRequest { ttl_seconds: ttl.as_secs(), uses: reusable };
+    let request = TokenRequest { ttl_seconds: ttl.as_secs(), uses };
     let token = context.client().create_token(&request).await?;
     if context.json {
         context.printer.json(&token)?;
@@ -47,5 +68,41 @@ pub(super) async fn run(args: TokenArgs, context: &Context) -> Result<Outcome, C
     context.printer.say(&format!(
         "valid for {hosts}, for {time}; on that host, run `muster agent install`, then `muster join TOKEN`"
     ));
+    Ok(Outcome::Done)
+}
+
+async fn list(context: &Context) -> Result<Outcome, CliError> {
+    let all = context.client().tokens().await?;
+    let columns = ["ID", "FOR", "EXPIRES", "CREATED BY", "HOST"].map(Column::new);
+    context.print_list(&all.tokens, |token| &token.id, &columns, row)?;
+    say_silent(&context.printer, &all.silent);
+    Ok(Outcome::Done)
+}
+
+fn row(token: &TokenView) -> Vec<String> {
+    let admits = match (&token.name, token.role) {
+        (Some(name), Some(role)) => format!("{name} ({role})"),
+        (_, _) => show::count(token.uses_left as usize, "host"),
+    };
+    let (expires, created_by) = (show::time(token.expires), show::or_dash(&token.created_by));
+    vec![token.id.clone(), admits, expires, created_by, token.host.clone()]
+}
+
+async fn remove(token: String, context: &Context) -> Result<Outcome, CliError> {
+    let id = match token.parse::<Token>() {
+        Ok(token) => token.id(),
+        Err(TokenError::NotAToken) => token,
+        Err(error) => return Err(CliError::user(error.to_string()).hint(error.hint())),
+    };
+    context.if_interrupted("it may have been revoked; check with `muster token ls`");
+    let removed = context.client().remove_token(&RemoveToken { id }).await?;
+    if context.json {
+        context.printer.json(&removed)?;
+    }
+    let TokenView { id, name, host, .. } = removed;
+    context.printer.say(&match name {
+        Some(name) => format!("revoked invitation `{id}` for `{name}` on host `{host}`"),
+        None => format!("revoked token `{id}` on host `{host}`"),
+    });
     Ok(Outcome::Done)
 }

@@ -172,7 +172,7 @@ impl Identity {
     }
 
     /// Returns the SHA-256 of the authority's certificate, which join tokens contain.
-    pub(super) fn pin(&self) -> [u8; 32] {
+    pub fn pin(&self) -> [u8; 32] {
         digest(&self.inner.authority.certificate)
     }
 

@@ -74,6 +74,6 @@ pub use store::{Durability, Saved, Store, StoreError};
 pub use stream::{CallStream, RecvStream, SendStream};
 pub use tcp_liveness::knock;
 pub use token::{Secret, Token, TokenError};
-pub use tokens::{Invitation, Purpose, RedeemError, Terms, Tokens};
+pub use tokens::{BROWSER, Dependencies, Invitation, Issued, Purpose, RedeemError, Terms, Tokens};
 pub use transport::{Transport, TransportError, TransportStart};
 pub use tunnel::{Sent, Tunnel};

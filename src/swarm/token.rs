@@ -19,6 +19,8 @@ const CHECK: usize = 4;
 const HEAD: usize = 1 + CHECK + 32 + 16 + 1;
 /// Maximum number of addresses, so that the token fits on a line.
 const ADDRESSES_MAX: usize = 8;
+/// Number of hexadecimal digits in the id of a token.
+const ID_LENGTH: usize = 12;
 
 /// Why a text is not a valid token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -76,6 +78,23 @@ pub struct Token {
     pub pin: [u8; 32],
     /// The secret.
     pub secret: Secret,
+}
+
+impl Token {
+    /// Returns its id in lists and the audit log: enough to identify the token, but not to guess it.
+    pub fn id(&self) -> String {
+        id_of(&self.secret.hash())
+    }
+
+    /// Returns true if a text has the form of an id.
+    pub fn is_id(text: &str) -> bool {
+        text.len() == ID_LENGTH && text.bytes().all(|digit| digit.is_ascii_hexdigit())
+    }
+}
+
+/// Returns the id of the token whose secret has this hash.
+pub(super) fn id_of(hash: &str) -> String {
+    hash.chars().take(ID_LENGTH).collect()
 }
 
 impl fmt::Display for Token {

@@ -1,15 +1,20 @@
 //! The issuer's list of tokens: hashed secrets, purpose, expiry and uses. The purpose is only stored here, so that the
 //! client cannot choose it. A token is marked as used on disk before anybody is admitted with it.
 
+mod issued;
+
+use std::cell::LazyCell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::issued::{BROWSER, Dependencies, Issued};
 use super::audit::{Audit, By, Mutation};
 use super::identity::Identity;
+use super::random::random_bytes;
 use super::store::{Durability, Store, StoreError, TOKENS, json};
-use super::token::{Secret, Token};
+use super::token::{Secret, Token, id_of};
 use muster_core::model::{HostId, Role, WallSeconds};
 
 /// How long used and expired tokens are kept, to explain why they are rejected.
@@ -30,6 +35,9 @@ pub enum RedeemError {
     /// It has expired.
     #[error("this token has expired")]
     Expired,
+    /// An operator has revoked it.
+    #[error("this token was revoked")]
+    Revoked,
     /// It could not be marked as used, and stays valid.
     #[error("cannot mark the token as used")]
     Store(#[from] StoreError),
@@ -94,7 +102,7 @@ struct Entry {
     /// The host that used it, in the format before `users`.
     #[serde(default)]
     used_by: Option<HostId>,
-    /// Number of hosts that may join with it.
+    /// Number of hosts that may join with it; 0 once it is revoked, so that older versions reject it too.
     #[serde(default = "one")]
     uses: u32,
     /// Hosts that have joined with it.
@@ -103,6 +111,21 @@ struct Entry {
     /// Its purpose.
     #[serde(default)]
     purpose: Purpose,
+    /// `None` if an older version stored it.
+    #[serde(default)]
+    creation: Option<Creation>,
+}
+
+/// How a token was created.
+#[derive(Serialize, Deserialize)]
+struct Creation {
+    /// Who created it, as in the audit log.
+    by: String,
+    dependencies: Dependencies,
+    /// The token's pin. It stops working when the authority is rotated.
+    pin: [u8; 32],
+    /// See [`Tokens::run`].
+    run: u64,
 }
 
 fn one() -> u32 {
@@ -110,8 +133,9 @@ fn one() -> u32 {
 }
 
 impl Entry {
-    fn is_spent(&self) -> bool {
-        self.users.len() + usize::from(self.used_by.is_some()) >= self.uses as usize
+    fn uses_left(&self) -> u32 {
+        let used = self.users.len() + usize::from(self.used_by.is_some());
+        self.uses.saturating_sub(u32::try_from(used).unwrap_or(u32::MAX))
     }
 }
 
@@ -120,12 +144,23 @@ impl Entry {
 pub struct Tokens {
     store: Store,
     audit: Audit,
+    /// Random number that differs after each start of the agent.
+    run: u64,
+    /// What new tokens end with.
+    dependencies: Dependencies,
 }
 
 impl Tokens {
     /// Uses the tokens in `store`, and writes their use to `audit`.
     pub fn new(store: Store, audit: Audit) -> Self {
-        Self { store, audit }
+        let run = u64::from_ne_bytes(random_bytes());
+        Self { store, audit, run, dependencies: Dependencies::default() }
+    }
+
+    /// Returns a handle whose new tokens have these dependencies.
+    #[must_use]
+    pub fn depending_on(&self, dependencies: Dependencies) -> Self {
+        Self { dependencies, ..self.clone() }
     }
 
     /// Creates a token with which hosts can join at one of `addresses` of this host.
@@ -174,7 +209,9 @@ impl Tokens {
         let Terms { now, lifetime, uses } = terms;
         let secret = Secret::random();
         let expires = WallSeconds(now.0.saturating_add(lifetime.as_secs()));
-        let entry = Entry { expires, used_by: None, uses, users: Vec::new(), purpose };
+        let (dependencies, pin) = (self.dependencies.clone(), identity.pin());
+        let creation = Some(Creation { by: by.who.clone(), dependencies, pin, run: self.run });
+        let entry = Entry { expires, used_by: None, uses, users: Vec::new(), purpose, creation };
         self.store.change(Durability::Synced, |change| {
             for (key, value) in change.scan(TOKENS)? {
                 let until = |entry: Entry| entry.expires.0.saturating_add(REMEMBERED.as_secs());
@@ -194,11 +231,79 @@ impl Tokens {
                 from: by.from.clone(),
                 what: format!("{what}, valid for {} s", terms.lifetime.as_secs()),
                 old: String::new(),
-                new: short(&secret),
+                new: id_of(&secret.hash()),
                 result: "done".to_owned(),
             },
         );
-        Ok(Token { addresses, pin: identity.pin(), secret })
+        Ok(Token { addresses, pin, secret })
+    }
+
+    /// Returns the tokens that have uses left, have not expired, and belong to the authority with this pin.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub fn usable(&self, pin: [u8; 32], now: WallSeconds) -> Result<Vec<Issued>, StoreError> {
+        let is_usable = |entry: &Entry| {
+            let is_current = entry.creation.as_ref().is_none_or(|creation| creation.pin == pin);
+            is_current && entry.uses_left() > 0 && entry.expires > now
+        };
+        Ok(self.describe(self.find(is_usable)?))
+    }
+
+    /// Returns the tokens that a key has presented.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub fn used_by(&self, key: &HostId) -> Result<Vec<Issued>, StoreError> {
+        Ok(self.describe(self.find(|entry| entry.users.contains(key))?))
+    }
+
+    /// Revokes the token with this id and returns it, if this host has issued it.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be written; then the token stays valid.
+    pub fn revoke(&self, id: &str) -> Result<Vec<Issued>, StoreError> {
+        let revoked = self.store.change(Durability::Synced, |change| {
+            let mut found = parse(change.scan(TOKENS)?);
+            found.retain(|(hash, _)| id_of(hash) == id);
+            for (hash, entry) in &mut found {
+                entry.uses = 0;
+                change.batch.put(TOKENS, hash, json(entry));
+            }
+            Ok(found)
+        });
+        Ok(self.describe(revoked?))
+    }
+
+    fn find(&self, is_wanted: impl Fn(&Entry) -> bool) -> Result<Vec<(String, Entry)>, StoreError> {
+        let mut all = parse(self.store.change(Durability::Synced, |change| change.scan(TOKENS))?);
+        all.retain(|(_, entry)| is_wanted(entry));
+        Ok(all)
+    }
+
+    fn describe(&self, entries: Vec<(String, Entry)>) -> Vec<Issued> {
+        // Older versions did not store who created a token for hosts, but they logged it.
+        let log = LazyCell::new(|| self.audit.check(usize::MAX).map(|checked| checked.entries));
+        let logged_creator = |id: &str| {
+            let mut mutations = log.iter().flatten().map(|line| &line.mutation);
+            mutations.find(|one| one.new == id).map(|one| one.who.clone()).unwrap_or_default()
+        };
+        let describe = |(hash, entry): (String, Entry)| {
+            let (id, uses_left) = (id_of(&hash), entry.uses_left());
+            let Entry { expires, purpose, creation, .. } = entry;
+            let is_since_start = creation.as_ref().is_some_and(|creation| creation.run == self.run);
+            let inferred = |who: String| (Dependencies::of_creator(&who), who);
+            let (dependencies, created_by) = match (creation, &purpose) {
+                (Some(Creation { by, dependencies, .. }), _) => (dependencies, by),
+                (None, Purpose::Operator(invitation)) => inferred(invitation.invited_by.clone()),
+                (None, Purpose::Host) => inferred(logged_creator(&id)),
+            };
+            Issued { id, purpose, expires, uses_left, created_by, dependencies, is_since_start }
+        };
+        entries.into_iter().map(describe).collect()
     }
 
     /// Uses a token for `host`, which connects from `from` and requests `wish`. Returns the token's purpose.
@@ -223,7 +328,7 @@ impl Tokens {
             who: host.to_string(),
             from: from.to_string(),
             what: "token redeem".to_owned(),
-            old: short(secret),
+            old: id_of(&secret.hash()),
             new: String::new(),
             result,
         };
@@ -251,7 +356,10 @@ impl Tokens {
                     return Ok(Err(RedeemError::OtherPurpose(entry.purpose.words())));
                 }
             }
-            if entry.is_spent() {
+            if entry.uses == 0 {
+                return Ok(Err(RedeemError::Revoked));
+            }
+            if entry.uses_left() == 0 {
                 return Ok(Err(RedeemError::Used));
             }
             if entry.expires <= now {
@@ -282,7 +390,11 @@ impl Tokens {
     }
 }
 
-/// Returns the short form for the audit log: enough to identify the token, but not to guess it.
-fn short(secret: &Secret) -> String {
-    secret.hash()[..12].to_owned()
+/// Returns the entries that this version can read, by the hash of their secret.
+fn parse(rows: Vec<(String, Vec<u8>)>) -> Vec<(String, Entry)> {
+    let parse = |(hash, value): (_, Vec<u8>)| Some((hash, serde_json::from_slice(&value).ok()?));
+    rows.into_iter().filter_map(parse).collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -105,8 +105,7 @@ impl Host {
 
     /// Which authority counts here, and which hosts have it, by name.
     fn authority(&self) -> (u64, Vec<String>) {
-        let ended = self.run("ca --json");
-        let ca: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+        let ca = self.json("ca --json");
         let hosts = ca["hosts"].as_array().unwrap().iter().filter(|host| host["has_it"] == true);
         let names = hosts.map(|host| host["name"].as_str().unwrap().to_owned());
         (ca["number"].as_u64().unwrap(), names.collect())
@@ -114,6 +113,14 @@ impl Host {
 
     pub(crate) fn run(&self, words: &str) -> Ended {
         self.sandbox.run(words)
+    }
+
+    /// What a command prints as JSON.
+    #[track_caller]
+    pub(crate) fn json(&self, words: &str) -> serde_json::Value {
+        let ended = self.run(words);
+        well(&ended);
+        serde_json::from_str(&ended.stdout).unwrap()
     }
 
     /// An invitation or a token: what the command prints.
@@ -126,8 +133,7 @@ impl Host {
 
     /// What the audit log has of whoever is called so: what, and with which result.
     fn audited(&self, who: &str) -> Vec<(String, String)> {
-        let ended = self.run("audit --json");
-        let log: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
+        let log = self.json("audit --json");
         let entries = log["entries"].as_array().unwrap().iter();
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
         let of = entries.filter(|one| text(&one["who"]).split(' ').next() == Some(who));

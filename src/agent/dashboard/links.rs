@@ -63,7 +63,7 @@ fn draft(
         return Err(ApiError::user(format!("`{name}` has {SESSIONS_OF_ONE} sessions and links"))
             .hint(format!("end them with `muster dashboard revoke {name}`")));
     }
-    let mut slots = (0..SLOTS).map(|n| format!("{}-{n}", core.me()));
+    let mut slots = (0..SLOTS).map(|n| stored::slot(core.me(), n));
     let slot = slots.find(|slot| !all.contains_key(slot)).ok_or_else(|| {
         ApiError::user(format!("this host has created {SLOTS} sessions and links"))
             .hint("end some with `muster dashboard revoke NAME`")

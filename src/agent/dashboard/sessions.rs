@@ -13,7 +13,7 @@ use crate::api::server::Calls;
 use crate::api::{ApiError, Asker, SignedIn, forbidden};
 use crate::dashboard::{Sessions, invalid_link, secret};
 use crate::docker::Engine;
-use crate::model::{HostId, WallSeconds};
+use crate::model::WallSeconds;
 use crate::swarm::Caller;
 
 /// Size of the buffer between the dashboard's server and the API, in bytes.
@@ -77,7 +77,7 @@ impl<E: Engine> Sessions for StoredSessions<E> {
         let expires = WallSeconds(cluster.core.now().wall.0 + link.session_seconds);
         let hash = secret::hash(&token);
         let session = Session { hash, from: Some(from.ip().to_string()), expires, ..link };
-        if !self.replace(code, Some(&session), caller(&session, from)).await? {
+        if !self.replace(code, Some(&session), session.caller(from)).await? {
             return Err(invalid_link());
         }
         Ok(SignedIn { token, expires: expires.0 })
@@ -85,23 +85,17 @@ impl<E: Engine> Sessions for StoredSessions<E> {
 
     async fn client(&self, token: &str, from: SocketAddr) -> Result<Option<Client>, ApiError> {
         Ok(self.find(token, true).await?.map(|session| {
-            let caller = caller(&session, from);
+            let caller = session.caller(from);
             Client::elsewhere(Arc::new(InProcess { calls: self.calls.clone(), caller }))
         }))
     }
 
     async fn sign_out(&self, token: &str, from: SocketAddr) -> Result<(), ApiError> {
         if let Some(session) = self.find(token, true).await? {
-            self.replace(token, None, caller(&session, from)).await?;
+            self.replace(token, None, session.caller(from)).await?;
         }
         Ok(())
     }
-}
-
-/// Returns the person of a session. It has no key; the dashboard's server refuses the requests that need one.
-fn caller(session: &Session, address: SocketAddr) -> Caller {
-    let (name, role) = (session.name.clone(), session.role);
-    Caller { id: HostId::new("browser"), public_key: [0; 32], name, role, address }
 }
 
 /// Connects to the API of this agent.

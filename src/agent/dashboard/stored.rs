@@ -1,23 +1,29 @@
 //! The dashboard's settings and sessions, as the cluster stores them.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
+use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
 use crate::agent::stored::managed::decode;
-use crate::api::DashboardSettings;
+use crate::api::{ApiError, DashboardSettings, StoredChanged};
 use crate::dashboard::secret;
+use crate::docker::Engine;
 use crate::logic::state::State;
 use crate::model::{HostId, Role, StoredKind, StoredName, WallSeconds};
+use crate::swarm::{BROWSER, By, Caller};
 
 /// Name of the settings. All other objects of their kind are sessions.
 const SETTINGS: &str = "settings";
 
 /// The settings, which exist while the dashboard is enabled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Settings {
+pub(in crate::agent) struct Settings {
     #[serde(flatten)]
-    pub(super) served: DashboardSettings,
+    pub(in crate::agent) served: DashboardSettings,
     /// Random text that changes when the dashboard is enabled again, so that earlier sessions stay invalid.
     pub(super) epoch: String,
 }
@@ -25,12 +31,12 @@ pub(super) struct Settings {
 /// A link, and the session that it becomes. It is stored in a slot, which its code and token start with. Slots are
 /// reused, because every name leaves a record in the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Session {
+pub(in crate::agent) struct Session {
     pub(super) name: String,
     pub(super) role: Role,
     pub(super) invited_by: String,
     /// Operators whose removal ends it: its creator, and the person if they have a certificate.
-    pub(super) operators: Vec<HostId>,
+    pub(in crate::agent) operators: Vec<HostId>,
     /// See [`Settings::epoch`].
     pub(super) epoch: String,
     /// The only host that accepts the code. Two hosts could both accept it before they hear of each other.
@@ -43,6 +49,31 @@ pub(super) struct Session {
     pub(super) expires: WallSeconds,
     /// Lifetime of the session.
     pub(super) session_seconds: u64,
+}
+
+/// Returns a slot of the host that creates a link.
+pub(super) fn slot(host: &HostId, number: usize) -> String {
+    format!("{host}-{number}")
+}
+
+/// Returns the host that has created the link in a slot.
+fn host_of(slot: &str) -> HostId {
+    slot.rsplit_once('-').map_or(slot, |(host, _)| host).into()
+}
+
+/// Ends the sessions and links of a person. Returns `None` if there are none.
+pub(in crate::agent) async fn end_sessions<E: Engine>(
+    agent: &Agent<E>,
+    cluster: &Cluster<E>,
+    person: &str,
+) -> Result<Option<StoredChanged>, ApiError> {
+    let now = cluster.core.now().wall;
+    let sessions = cluster.core.look(move |core| Session::all(core.state(), now)).await?;
+    let mut last = None;
+    for (slot, _) in sessions.iter().filter(|(_, session)| session.name == person) {
+        last = Some(agent.write_stored(cluster, name(slot), None::<&()>, |_| true).await?);
+    }
+    Ok(last)
 }
 
 /// Returns the stored name of a slot.
@@ -65,7 +96,7 @@ impl Settings {
         name(SETTINGS)
     }
 
-    pub(super) fn of(state: &State) -> Option<Self> {
+    pub(in crate::agent) fn of(state: &State) -> Option<Self> {
         decode(&state.stored_text(&Self::name())?)
     }
 }
@@ -78,7 +109,10 @@ impl Session {
         }
         let session: Self = decode(&state.stored_text(&name(slot))?)?;
         let operators = state.operators();
+        // A link from a host's socket was created by whoever controls that host.
+        let is_orphaned = session.invited_by == By::local().who && state.is_removed(&host_of(slot));
         let is_valid = now.0 < session.expires.0
+            && !is_orphaned
             && Settings::of(state)?.epoch == session.epoch
             && session.operators.iter().all(|id| operators.contains_key(id));
         is_valid.then_some(session)
@@ -87,6 +121,24 @@ impl Session {
     /// Returns the valid link of a code, or the valid session of a token.
     pub(super) fn find(state: &State, secret: &str, now: WallSeconds) -> Option<Self> {
         Self::at(state, slot_of(secret), now).filter(|found| found.hash == secret::hash(secret))
+    }
+
+    /// Returns the valid session whose token has this hash.
+    pub(in crate::agent) fn with_hash(state: &State, hash: &str, now: WallSeconds) -> Option<Self> {
+        Self::all(state, now).into_values().find(|session| session.hash == hash)
+    }
+
+    /// Returns its person as a client of the API. The hash of the token takes the place of a key; the dashboard's
+    /// server refuses the requests that need a real one.
+    pub(super) fn caller(&self, address: SocketAddr) -> Caller {
+        let hash = HEXLOWER.decode(self.hash.as_bytes()).ok();
+        let public_key = hash.and_then(|hash| hash.try_into().ok()).unwrap_or_default();
+        Caller { id: BROWSER.into(), public_key, name: self.name.clone(), role: self.role, address }
+    }
+
+    /// Returns the hash of a client's session, or `None` if it has a certificate.
+    pub(in crate::agent) fn hash_of(caller: &Caller) -> Option<String> {
+        (caller.id.as_str() == BROWSER).then(|| HEXLOWER.encode(&caller.public_key))
     }
 
     /// Returns all valid links and sessions by slot.

@@ -32,6 +32,8 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/backup", SOCKET),
     ("/v1/restore", SOCKET),
     ("/v1/tokens", CHANGE),
+    ("/v1/tokens/all", ALL),
+    ("/v1/tokens/remove", CHANGE),
     ("/v1/operators", ALL),
     ("/v1/operators/create", CHANGE),
     ("/v1/operators/remove", CHANGE),

@@ -62,7 +62,7 @@ pub enum JoinError {
         /// Why.
         reason: String,
     },
-    /// The cluster rejected this host. The token is still valid.
+    /// The cluster rejected this host or its token. The token was not used up.
     #[error("{}", .0.message)]
     Refused(JoinRefused),
     /// The connection broke, or the response was invalid. The token may have been used up.

@@ -125,6 +125,11 @@ impl Issuer {
                     RedeemError::Unknown => Answer::Unknown,
                     RedeemError::Used => Answer::Used,
                     RedeemError::Expired => Answer::Expired,
+                    // Older clients can show this answer.
+                    RedeemError::Revoked => Answer::Refused(JoinRefused {
+                        message: error.to_string(),
+                        hint: Some("ask an operator for a new one".to_owned()),
+                    }),
                     RedeemError::OtherPurpose(words) => Answer::OtherPurpose(words.to_owned()),
                     RedeemError::Store(error) => unable(&error),
                 };

@@ -1,0 +1,208 @@
+//! Creates, lists and revokes join tokens and invitations, and checks them when they are used. Only the host that issued a
+//! token stores it. `validity` decides whether a token has ended with its creator.
+
+pub(super) mod validity;
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+
+use super::ask::{ASK, AskError, alive};
+use super::audit::Changed;
+use super::cluster::Cluster;
+use super::handle::Agent;
+use super::rpc::{Answer, Request};
+use crate::api::{ApiError, Asker, ClusterTokens, ErrorKind, IssuedTokens, TokenKind, TokenView};
+use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::model::HostId;
+use crate::swarm::{By, Issued, JoinRefused, Purpose, StoreError, Token, Tokens};
+use crate::telemetry::chain;
+
+/// Number of other hosts that are asked before a token is accepted. Removals reach all connected hosts within seconds.
+const WITNESSES: usize = 3;
+
+#[async_trait]
+impl<E: Engine> IssuedTokens for Agent<E> {
+    async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
+        let cluster = self.cluster()?;
+        cluster.await_members().await;
+        self.ask_for_tokens(&cluster, list_here(&cluster), &Request::Tokens).await
+    }
+
+    async fn remove_token(&self, asker: &Asker, id: &str) -> Result<TokenView, ApiError> {
+        let cluster = self.cluster()?;
+        // Checked first, so that a secret that was sent by mistake stays out of the audit log.
+        if !Token::is_id(id) {
+            return Err(ApiError::user("invalid token id")
+                .hint("use an id from `muster token ls`, or pass the token to `muster token rm`"));
+        }
+        cluster.await_members().await;
+        let request = Request::RevokeToken(id.to_owned());
+        let revoked = self.ask_for_tokens(&cluster, revoke_here(&cluster, id), &request).await;
+        let result = revoked.and_then(|revoked| only(revoked, id));
+        let changed = Changed { what: format!("token rm {id}"), ..Changed::default() };
+        self.note(&asker.by(), changed, &result).await;
+        result
+    }
+}
+
+/// Issues a token that ends with the access of `asker`.
+///
+/// # Errors
+///
+/// If it cannot be written to disk.
+pub(super) async fn create<E: Engine>(
+    cluster: &Cluster<E>,
+    asker: &Asker,
+    lifetime: Duration,
+    purpose: Purpose,
+    uses: u32,
+) -> Result<String, ApiError> {
+    let (creator, of, now) = (asker.clone(), purpose.clone(), cluster.core.now().wall);
+    let look = move |core: &Core| validity::dependencies(core.state(), &creator, &of, now);
+    let dependencies = cluster.core.look(look).await??;
+    cluster.create_token(lifetime, purpose, uses, asker.by(), dependencies).await
+}
+
+impl<E: Engine> Agent<E> {
+    /// Returns the tokens with which all hosts answer a request.
+    async fn ask_for_tokens(
+        &self,
+        cluster: &Cluster<E>,
+        here: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
+        request: &Request,
+    ) -> Result<ClusterTokens, ApiError> {
+        let read = |answer| match answer {
+            Answer::Tokens(tokens) => Some(tokens),
+            _ => None,
+        };
+        let (hosts, silent) = self.ask_all(cluster, here, request, ASK, read).await?;
+        let tokens = hosts.into_iter().flat_map(|(_, tokens)| tokens).collect();
+        Ok(ClusterTokens { tokens, silent })
+    }
+
+    /// Checks the token that the key `user` has just presented.
+    ///
+    /// # Errors
+    ///
+    /// If the token has ended with its creator, or this host cannot rule that out.
+    pub(super) async fn check_token(
+        &self,
+        cluster: &Cluster<E>,
+        user: &HostId,
+    ) -> Result<(), JoinRefused> {
+        let key = user.clone();
+        let checked = async {
+            for token in on_disk(cluster, move |tokens| tokens.used_by(&key)).await? {
+                let ours = token.clone();
+                let now = cluster.core.now().wall;
+                cluster.core.look(move |core| validity::check(core, &ours, now)).await??;
+                self.confirm(cluster, token).await?;
+            }
+            Ok(())
+        };
+        let Err(error) = checked.await else { return Ok(()) };
+        self.note_refusal(&By::host(user), "token redeem", &error).await;
+        let ApiError { kind: _, message, hint } = error;
+        Err(JoinRefused { message, hint })
+    }
+
+    /// Asks other hosts about a token. Its creator, or this host, may have been removed while this host was offline.
+    async fn confirm(&self, cluster: &Cluster<E>, token: Issued) -> Result<(), ApiError> {
+        let is_recent = token.is_since_start;
+        if is_recent && token.purpose == Purpose::Host && token.dependencies.operators.is_empty() {
+            return Ok(());
+        }
+        cluster.await_members().await;
+        let look = |core: &Core| (alive(core), core.membership().members().is_empty());
+        let (alive, is_alone) = cluster.core.look(look).await?;
+        let request = Request::CheckToken(Box::new(token));
+        let others = alive.iter().filter(|host| **host != cluster.host).take(WITNESSES);
+        let answers = join_all(others.map(|host| self.ask(cluster, host, &request, ASK))).await;
+        let mut is_connected = false;
+        for answer in answers {
+            match answer {
+                Ok(Answer::TokenEnded(Some(error))) => return Err(error),
+                // An older version rejects the request, but it would not respond to a removed host at all.
+                Ok(_) | Err(AskError::Refused(_)) => is_connected = true,
+                Err(AskError::Silent(_)) => {}
+            }
+        }
+        // New tokens always work, so that the last host of a cluster can admit replacements.
+        if is_connected || is_alone || is_recent {
+            return Ok(());
+        }
+        let host = &cluster.settings.name;
+        Err(ApiError::cluster(format!(
+            "host `{host}` has restarted and reaches no other host, so it cannot check that this \
+             token is still valid"
+        ))
+        .hint(format!("try again when another host is back, or create a new token on `{host}`")))
+    }
+}
+
+/// Returns the tokens of this host that can still be used.
+pub(super) async fn list_here<E: Engine>(cluster: &Cluster<E>) -> Result<Vec<TokenView>, ApiError> {
+    let (pin, now) = (cluster.transport.identity().pin(), cluster.core.now().wall);
+    let mut all = on_disk(cluster, move |tokens| tokens.usable(pin, now)).await?;
+    all.sort_by_key(|token| token.expires);
+    let valid = cluster.core.look(move |core| {
+        all.retain(|token| validity::check(core, token, now).is_ok());
+        all
+    });
+    Ok(valid.await?.into_iter().map(|token| view(token, &cluster.settings.name)).collect())
+}
+
+/// Revokes a token if this host has issued it, and returns it.
+pub(super) async fn revoke_here<E: Engine>(
+    cluster: &Cluster<E>,
+    id: &str,
+) -> Result<Vec<TokenView>, ApiError> {
+    let id = id.to_owned();
+    let revoked = on_disk(cluster, move |tokens| tokens.revoke(&id)).await?;
+    Ok(revoked.into_iter().map(|token| view(token, &cluster.settings.name)).collect())
+}
+
+/// Returns the token that was revoked, or why there is none.
+fn only(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError> {
+    let ClusterTokens { mut tokens, silent } = revoked;
+    if let Some(token) = tokens.pop() {
+        return Ok(token);
+    }
+    if silent.is_empty() {
+        return Err(ApiError {
+            kind: ErrorKind::NotFound,
+            message: format!("no token `{id}` in this cluster"),
+            hint: Some("run `muster token ls` to see those that can still be used".to_owned()),
+        });
+    }
+    let hosts: Vec<_> =
+        silent.iter().map(|one| format!("`{}` ({})", one.host, one.reason)).collect();
+    let message = format!("token `{id}` was not revoked; it may be on {}", hosts.join(" or "));
+    Err(ApiError::cluster(message).hint(
+        "start or upgrade that host and try again, or invalidate all tokens with `muster ca rotate`",
+    ))
+}
+
+async fn on_disk<E: Engine>(
+    cluster: &Cluster<E>,
+    work: impl FnOnce(&Tokens) -> Result<Vec<Issued>, StoreError> + Send + 'static,
+) -> Result<Vec<Issued>, ApiError> {
+    let tokens = cluster.tokens.clone();
+    let done = tokio::task::spawn_blocking(move || work(&tokens)).await;
+    done.map_err(|error| ApiError::cluster(error.to_string()))?.map_err(|error| {
+        ApiError::cluster(format!("cannot access the tokens: {}", chain(&error))).hint(error.hint())
+    })
+}
+
+fn view(token: Issued, host: &str) -> TokenView {
+    let Issued { id, purpose, expires, uses_left, created_by, .. } = token;
+    let (kind, name, role) = match purpose {
+        Purpose::Host => (TokenKind::Host, None, None),
+        Purpose::Operator(person) => (TokenKind::Person, Some(person.name), Some(person.role)),
+    };
+    let (expires, host) = (expires.0, host.to_owned());
+    TokenView { id, kind, name, role, uses_left, expires, created_by, host }
+}

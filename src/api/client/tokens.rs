@@ -1,0 +1,24 @@
+//! Join tokens and invitations that have been handed out.
+
+use super::{Client, ClientError, WORK};
+use crate::api::{ClusterTokens, RemoveToken, TokenView};
+
+impl Client {
+    /// [`crate::api::IssuedTokens::tokens`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn tokens(&self) -> Result<ClusterTokens, ClientError> {
+        self.get("/v1/tokens/all", WORK).await
+    }
+
+    /// [`crate::api::IssuedTokens::remove_token`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn remove_token(&self, request: &RemoveToken) -> Result<TokenView, ClientError> {
+        self.post("/v1/tokens/remove", request, WORK).await
+    }
+}

@@ -1,0 +1,19 @@
+//! Tokens of the fake agent. It keeps none.
+
+use async_trait::async_trait;
+
+use super::FakeBackend;
+use crate::api::{ApiError, Asker, ClusterTokens, ErrorKind, IssuedTokens, TokenView};
+
+#[async_trait]
+impl IssuedTokens for FakeBackend {
+    async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
+        drop(self.ready()?);
+        Ok(ClusterTokens::default())
+    }
+
+    async fn remove_token(&self, asker: &Asker, id: &str) -> Result<TokenView, ApiError> {
+        self.ready()?.askers.push(asker.clone());
+        Err(ApiError { kind: ErrorKind::NotFound, message: format!("no token `{id}`"), hint: None })
+    }
+}
