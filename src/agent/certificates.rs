@@ -1,15 +1,16 @@
 //! Certificates for web addresses. [`crate::logic::certificates`] decides which ones are used and when they are ordered.
 //!
 //! `rounds` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
-//! (`own`), from the cluster's authority (`authority`, `local`), or from an ACME authority: `orders` carries out one order,
-//! `acme` speaks the protocol over `client`, `proofs` answers the authority's challenges on all hosts, and `account`
-//! registers the account. `stored` reads and writes what all hosts share, `held` has what this one keeps in memory, and
-//! `x509` reads certificates.
+//! (`own`), from the cluster's authority (`authority`, `constraints`, `local`), or from an ACME authority: `orders`
+//! carries out one order, `acme` speaks the protocol over `client`, `proofs` answers the authority's challenges on all
+//! hosts, and `account` registers the account. `stored` reads and writes what all hosts share, `held` has what this one
+//! keeps in memory, and `x509` reads certificates.
 
 mod account;
 mod acme;
 mod authority;
 mod client;
+mod constraints;
 pub(super) mod held;
 pub(super) mod local;
 mod orders;
@@ -27,8 +28,9 @@ use async_trait::async_trait;
 use super::audit::Changed;
 use super::handle::Agent;
 use crate::api::{
-    AcmeView, AddCertificate, ApiError, Asker, CertificateAdded, LocalAuthorityView,
-    RemoveCertificate, SetAcme, StoredChanged, WebAddresses, WebAddressesView,
+    AcmeView, AddCertificate, ApiError, Asker, CertificateAdded, LocalAuthorityRotated,
+    LocalAuthorityView, RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged,
+    WebAddresses, WebAddressesView,
 };
 use crate::docker::Engine;
 
@@ -40,6 +42,22 @@ impl<E: Engine> WebAddresses for Agent<E> {
 
     async fn local_authority(&self) -> Result<LocalAuthorityView, ApiError> {
         views::authority(&*self.cluster()?).await
+    }
+
+    async fn rotate_local_authority(
+        &self,
+        asker: &Asker,
+        request: RotateLocalAuthority,
+    ) -> Result<LocalAuthorityRotated, ApiError> {
+        let cluster = self.cluster()?;
+        let result = local::rotate(self, &cluster, request).await;
+        let new = result.as_ref().map(|(authority, _)| authority.subject.clone());
+        let what = "ingress ca rotate".to_owned();
+        let changed = Changed { what, new: new.unwrap_or_default(), ..Changed::default() };
+        self.note(&asker.by(), changed, &result).await;
+        let (authority, stored) = result?;
+        let authority = views::authority_view(&cluster, authority).await?;
+        Ok(LocalAuthorityRotated { authority, stored })
     }
 
     async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError> {

@@ -107,9 +107,9 @@ async fn enable<E: Engine>(
     }
     let old = cluster.core.look(|core| Settings::of(core.state())).await?;
     if old.as_ref().is_none_or(|old| old.served.port != served.port) {
-        serving::listen(served.port)?;
+        serving::await_port(served.port).await?;
     }
-    local::ensure_authority(agent, cluster).await?;
+    local::ensure_authority(agent, cluster, &served.names).await?;
     let epoch = old.map_or_else(secret::create, |old| old.epoch);
     agent.write_stored(cluster, Settings::name(), Some(&Settings { served, epoch }), |_| true).await
 }

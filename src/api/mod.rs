@@ -233,6 +233,12 @@ pub trait WebAddresses: Send + Sync + 'static {
     async fn web_addresses(&self) -> Result<WebAddressesView, ApiError>;
     /// Returns the authority that signs certificates for names without a public one.
     async fn local_authority(&self) -> Result<LocalAuthorityView, ApiError>;
+    /// Replaces that authority. All hosts then reissue the certificates that it has signed.
+    async fn rotate_local_authority(
+        &self,
+        asker: &Asker,
+        request: RotateLocalAuthority,
+    ) -> Result<LocalAuthorityRotated, ApiError>;
     /// Changes the account that gets certificates from a public authority, or registers one.
     async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError>;
     /// Stores a certificate, which replaces others for its names.

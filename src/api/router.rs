@@ -161,6 +161,7 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         any("/v1/ingress", get(web_addresses::all)),
         any("/v1/ingress/ca", get(web_addresses::authority)),
+        change("/v1/ingress/ca/rotate", post(web_addresses::rotate)),
         change("/v1/ingress/set", post(web_addresses::set)),
         change("/v1/ingress/certificates/add", post(web_addresses::add)),
         change("/v1/ingress/certificates/remove", post(web_addresses::remove)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::errors::{CliError, Outcome};
 use super::operator::RoleArg;
 use super::show::Column;
-use super::{Context, args, show, stored};
+use super::{Context, args, ingress, show, stored};
 use crate::api::{DashboardSettings, LinkRequest, Named, SessionView};
 use crate::model::Role;
 
@@ -87,6 +87,7 @@ pub(super) async fn run(args: DashboardArgs, context: &Context) -> Result<Outcom
             context.printer.say(&format!(
                 "all hosts serve the dashboard on port {port}; sign in with `muster dashboard link`"
             ));
+            ingress::ca::warn_about_scope(context).await;
             outcome
         }
         DashboardCommand::Disable => match client.set_dashboard(None).await? {

@@ -1,5 +1,6 @@
 //! `muster ingress`.
 
+pub(super) mod ca;
 mod ls;
 mod set;
 
@@ -30,10 +31,7 @@ enum IngressCommand {
         format: Format,
     },
     Set(Box<set::SetArgs>),
-    /// Print the certificate of the cluster's own authority
-    ///
-    /// Install it on your devices, so that they trust the certificates that the cluster signs itself.
-    Ca,
+    Ca(ca::CaArgs),
     /// Use certificates that you got elsewhere
     #[command(subcommand)]
     Certificate(CertificateCommand),
@@ -61,16 +59,13 @@ enum CertificateCommand {
 
 pub(super) async fn run(args: IngressArgs, context: &Context) -> Result<Outcome, CliError> {
     match args.command {
-        IngressCommand::Ls { format } => ls::run(&format, context).await,
-        IngressCommand::Set(args) => set::run(*args, context).await,
-        IngressCommand::Ca => {
-            let authority = context.client().local_authority().await?;
-            match context.json {
-                true => context.printer.json(&authority)?,
-                false => context.printer.data(authority.certificate.trim_end())?,
-            }
-            Ok(Outcome::Done)
+        IngressCommand::Ls { format } => {
+            let outcome = ls::run(&format, context).await?;
+            ca::warn_if_unconstrained(context).await;
+            Ok(outcome)
         }
+        IngressCommand::Set(args) => set::run(*args, context).await,
+        IngressCommand::Ca(args) => ca::run(args, context).await,
         IngressCommand::Certificate(CertificateCommand::Add { cert, key }) => {
             add(&cert, &key, context).await
         }

@@ -5,6 +5,7 @@ mod pebble;
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 use muster::api::SubmitRequest;
 use muster::api::client::Client;
@@ -12,7 +13,7 @@ use muster::logic::testing::{deployment, revision};
 use muster::model::Route;
 
 use crate::harness::{Cluster, check, inside, wait_until};
-use crate::people::{Host, well};
+use crate::people::{Host, refused, well};
 use pebble::{Checks, Pebble, serve_names};
 
 const FILE: &str = "services: {web: {image: 'nginx:1.27'}}\n";
@@ -73,7 +74,9 @@ fn settings_are_read_from_files() {
 fn certificates_are_added_and_removed() {
     let cluster = Cluster::new(FILE);
     let certificate = "-----BEGIN CERTIFICATE-----\naGVsbG8=\n-----END CERTIFICATE-----\n";
-    check(&cluster.run("ingress ca"), 0, certificate, "");
+    let scope = "valid for these domains: example.org\n\
+                 valid for these names and addresses: 10.0.0.0/8\n";
+    check(&cluster.run("ingress ca"), 0, certificate, scope);
     cluster.sandbox.write("site.pem", certificate);
     cluster.sandbox.write("site.key", "key");
     let words = "the certificate for `example.org`, `www.example.org`, which expires at \
@@ -92,9 +95,13 @@ fn certificates_are_added_and_removed() {
 
 /// Starts a service with a web address.
 fn submit(host: &Host) {
+    submit_sites(host, &[SITE]);
+}
+
+fn submit_sites(host: &Host, sites: &[&str]) {
     let mut web = deployment("nginx:1.27", 1);
-    web.routes =
-        vec![Route { hosts: [SITE.to_owned()].into(), port: Some(80), ..Route::default() }];
+    let hosts = sites.iter().map(|site| (*site).to_owned()).collect();
+    web.routes = vec![Route { hosts, port: Some(80), ..Route::default() }];
     let request = SubmitRequest::new(revision(1, &[("web", web)]), None, "up");
     let client = Client::new(host.sandbox.socket());
     host.runtime.block_on(client.submit(&request)).unwrap();
@@ -165,6 +172,15 @@ fn hosts_share_an_authority_and_know_why_an_order_failed() {
         wait_for(&one, "local");
         wait_for(&two, "local");
         assert_eq!(one.run("ingress ca").stdout, two.run("ingress ca").stdout);
+        let issuer = |host: &Host| host.json("ingress ls --json")["sites"][0]["issuer"].clone();
+        well(&two.run("ingress ca rotate --only --name other.example.org"));
+        wait_until("self-signed certificates", || {
+            issuer(&one) == "muster" && issuer(&two) == "muster"
+        });
+        well(&one.run("ingress ca rotate"));
+        wait_for(&one, "local");
+        wait_for(&two, "local");
+        wait_until("new certificates", || issuer(&one) != "muster" && issuer(&one) == issuer(&two));
 
         let records = tempfile::tempdir().unwrap();
         let dns = Some(serve_names(Ipv4Addr::LOCALHOST, records.path()));
@@ -182,6 +198,54 @@ fn hosts_share_an_authority_and_know_why_an_order_failed() {
             let told = host.run("ingress ls");
             assert!(!told.stderr.contains("cannot answer"), "both hosts answer: {told:?}");
             assert!(told.stdout.contains("of the cluster"), "the site works: {told:?}");
+        }
+    });
+}
+
+/// Returns true if curl accepts the certificate at `HOST:PORT` on loopback, trusting only the authority in a file.
+fn is_trusted(host: &Host, file: &str, site: &str) -> bool {
+    let options = ["--silent", "--noproxy", "*", "--connect-to", "::127.0.0.1:", "--cacert", file];
+    let mut curl = Command::new("curl");
+    curl.args(options).arg(format!("https://{site}/")).current_dir(host.sandbox.project());
+    curl.output().unwrap().status.success()
+}
+
+#[test]
+fn a_name_outside_the_constraints_is_trusted_after_a_rotation() {
+    inside("ingress::a_name_outside_the_constraints_is_trusted_after_a_rotation", || {
+        let host = Host::new();
+        well(&host.run("init --name one"));
+        submit(&host);
+        wait_for(&host, "local");
+        well(&host.run("dashboard enable"));
+        let old = host.run("ingress ca");
+        assert!(old.stderr.contains(SITE) && !old.stderr.contains("warning"), "{old:?}");
+        host.sandbox.write("old.pem", &old.stdout);
+
+        let (local, foreign) = (["nas.lan", "one:7443", SITE], ["later.example.org", "shop"]);
+        submit_sites(&host, &[SITE, "nas.lan", "later.example.org", "shop"]);
+        wait_until("local names", || local.iter().all(|site| is_trusted(&host, "old.pem", site)));
+        let warnings = host.run("ingress ls").stderr;
+        for site in foreign {
+            assert!(!is_trusted(&host, "old.pem", site), "{site}");
+            let warning = format!("`{site}`: the cluster's authority is not valid for this name");
+            assert!(warnings.contains(&warning), "{warnings}");
+        }
+        let enabled = host.run("dashboard enable --name admin.example.org");
+        assert!(
+            enabled.stderr.contains("not valid for `admin.example.org`, `later"),
+            "{enabled:?}"
+        );
+
+        refused(&host.run("ingress ca rotate --name https://a.org"), 1, "is not a domain");
+        assert_eq!(host.run("ingress ca").stdout, old.stdout);
+        let rotated = host.json("ingress ca rotate --name example.net --json");
+        assert!(rotated["permitted"]["domains"].to_string().contains("example.net"), "{rotated}");
+        assert_eq!(rotated["uncovered"].to_string(), "[]");
+        host.sandbox.write("new.pem", &host.run("ingress ca").stdout);
+        for site in local.iter().chain(&foreign).chain(&["admin.example.org:7443"]) {
+            wait_until(site, || is_trusted(&host, "new.pem", site));
+            assert!(!is_trusted(&host, "old.pem", site), "{site}");
         }
     });
 }

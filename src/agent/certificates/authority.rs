@@ -7,7 +7,8 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose,
 };
 
-use super::x509;
+use super::{constraints, x509};
+use crate::logic::certificates::Scope;
 use crate::model::{self, Certificate, LocalAuthority, WallSeconds};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -25,14 +26,22 @@ pub(super) fn is_due(authority: Option<&LocalAuthority>, now: WallSeconds) -> bo
     authority.is_none_or(|authority| authority.ends.0 < now.0 + AUTHORITY_REST.as_secs())
 }
 
-/// Creates the authority of a cluster.
+/// Creates an authority that is valid for servers with the names in `scope`.
 ///
 /// # Errors
 ///
 /// If the system has no randomness.
-pub(super) fn create(cluster: &str, now: WallSeconds) -> Result<LocalAuthority, rcgen::Error> {
-    let subject = format!("muster web addresses {cluster}");
+pub(super) fn create(
+    cluster: &str,
+    scope: &Scope,
+    now: WallSeconds,
+) -> Result<LocalAuthority, rcgen::Error> {
+    // The time lets users tell it from the one that it replaces.
+    let time = jiff::Timestamp::from_second(i64::try_from(now.0).unwrap_or_default());
+    let subject = format!("muster web addresses {cluster} {}", time.unwrap_or_default());
     let (key, mut params) = (KeyPair::generate()?, authority_params(&subject));
+    params.name_constraints = Some(constraints::encode(scope));
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let ends = set_validity(&mut params, now, AUTHORITY_LIFE);
     let chain = params.self_signed(&key)?.pem();
     let pair = model::KeyPair { chain, key: key.serialize_pem() };
@@ -53,39 +62,49 @@ pub(super) fn sign(
     x509::read(pair, None)
 }
 
-/// Signs one certificate for several host names or addresses.
+/// Signs one certificate for those of several host names or addresses that the authority is valid for. If there are
+/// none, the certificate is self-signed: browsers let users accept that, but not a violation of name constraints.
 pub(super) fn sign_pair(
     authority: &LocalAuthority,
     hosts: &[String],
     now: WallSeconds,
 ) -> Result<model::KeyPair, rcgen::Error> {
-    let issuer = KeyPair::from_pem(&authority.pair.key)?;
-    let issuer = Issuer::new(authority_params(&authority.subject), issuer);
+    let scope = constraints::decode(authority);
+    let is_covered = |host: &&String| scope.as_ref().is_none_or(|scope| scope.covers(host));
+    let covered: Vec<&String> = hosts.iter().filter(is_covered).collect();
+    let is_self_signed = covered.is_empty();
+    let hosts = if is_self_signed { hosts.iter().collect() } else { covered };
     // Addresses are written in brackets in URLs, but not in certificates.
     let hosts: Vec<_> = hosts.iter().map(|host| host.trim_matches(['[', ']']).to_owned()).collect();
     let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(hosts)?);
-    params.distinguished_name = named("muster");
+    // No common name: some clients check it against the constraints.
+    params.distinguished_name = named(DnType::OrganizationName, "muster");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     // Strict clients, such as Python 3.13, require it.
     params.use_authority_key_identifier_extension = true;
     set_validity(&mut params, now, LIFE);
-    let certificate = params.signed_by(&key, &issuer)?;
-    let chain = format!("{}{}", certificate.pem(), authority.pair.chain);
+    let chain = if is_self_signed {
+        params.self_signed(&key)?.pem()
+    } else {
+        let issuer = KeyPair::from_pem(&authority.pair.key)?;
+        let issuer = Issuer::new(authority_params(&authority.subject), issuer);
+        format!("{}{}", params.signed_by(&key, &issuer)?.pem(), authority.pair.chain)
+    };
     Ok(model::KeyPair { chain, key: key.serialize_pem() })
 }
 
 fn authority_params(subject: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = named(subject);
+    params.distinguished_name = named(DnType::CommonName, subject);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn named(name: &str) -> DistinguishedName {
+fn named(kind: DnType, name: &str) -> DistinguishedName {
     let mut all = DistinguishedName::new();
-    all.push(DnType::CommonName, name);
+    all.push(kind, name);
     all
 }
 

@@ -1,45 +1,127 @@
-//! Creates the cluster's own authority, and signs certificates with it for servers other than the ingress.
+//! Creates and rotates the cluster's own authority, and signs certificates with it for servers other than the ingress.
 
 use super::authority;
 use super::stored::{self, Stored};
 use crate::agent::cluster::Cluster;
+use crate::agent::dashboard::stored::Settings;
 use crate::agent::handle::Agent;
-use crate::api::ApiError;
+use crate::agent::stored::managed::decode;
+use crate::api::{ApiError, RotateLocalAuthority, StoredChanged};
 use crate::docker::Engine;
-use crate::model::KeyPair;
+use crate::logic::certificates::{Scope, needed, relies_on_local};
+use crate::logic::core::Core;
+use crate::logic::state::State;
+use crate::model::{KeyPair, LocalAuthority};
 
-/// Creates the cluster's authority, or replaces it.
-pub(super) async fn create_authority<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
-) -> Result<(), ApiError> {
-    let created = authority::create(cluster.identity.cluster(), cluster.core.now().wall);
-    let created = created
-        .map_err(|error| ApiError::cluster(format!("cannot create an authority: {error}")))?;
-    agent.write_stored(cluster, stored::authority(), Some(&created), |_| true).await?;
-    tracing::info!("created the cluster's authority for web addresses");
-    Ok(())
+/// The names and addresses that the authority is for.
+pub(super) struct Subjects {
+    /// Of sites that get no certificate elsewhere.
+    pub(super) sites: Vec<String>,
+    /// Of the dashboard on all hosts.
+    pub(super) dashboard: Vec<String>,
+    /// Whether the hosts serve the dashboard.
+    pub(super) has_dashboard: bool,
 }
 
-/// Creates the cluster's authority if there is none, or if it expires soon.
+impl Subjects {
+    pub(super) async fn of<E: Engine>(
+        cluster: &Cluster<E>,
+        stored: &Stored,
+    ) -> Result<Self, ApiError> {
+        let (account, now) = (stored.account.as_ref(), cluster.core.now().wall);
+        let mut sites = cluster.certificates.sites(needed).unwrap_or_default();
+        sites.retain(|host, seen| relies_on_local(account, &stored.entries, host, *seen, now));
+        let look = |core: &Core| {
+            let settings = Settings::of(core.state());
+            let view = core.view();
+            let hosts = view.hosts.values().map(|host| host.facts);
+            let hosts = hosts.flat_map(|host| [host.address.ip().to_string(), host.name.clone()]);
+            let names = settings.iter().flat_map(|settings| settings.served.names.clone());
+            (names.chain(hosts).collect(), settings.is_some())
+        };
+        let (dashboard, has_dashboard) = cluster.core.look(look).await?;
+        Ok(Self { sites: sites.into_keys().collect(), dashboard, has_dashboard })
+    }
+
+    /// Adds them to a scope. Hosts are always included, so that enabling the dashboard needs no new authority.
+    fn added_to(&self, mut scope: Scope) -> Scope {
+        scope.include(self.sites.iter().chain(&self.dashboard));
+        scope
+    }
+}
+
+/// Creates the cluster's authority if there is none, or if it expires soon. It covers `names` and those in use.
 pub(in crate::agent) async fn ensure_authority<E: Engine>(
     agent: &Agent<E>,
     cluster: &Cluster<E>,
+    names: &[String],
 ) -> Result<(), ApiError> {
-    if Stored::of(cluster).await?.needs_authority(cluster.core.now().wall) {
-        create_authority(agent, cluster).await?;
+    let (stored, now) = (Stored::of(cluster).await?, cluster.core.now().wall);
+    if stored.needs_authority(now) {
+        let mut scope = Scope::local();
+        scope.include(names);
+        let scope = Subjects::of(cluster, &stored).await?.added_to(scope);
+        // Never overwrite one that a user has created in the meantime.
+        let is_unchanged = move |state: &State| current(state) == stored.authority;
+        create(agent, cluster, &scope, is_unchanged).await?;
     }
     Ok(())
 }
 
-/// Returns a new certificate for host names and addresses. It is valid for a few days.
-pub(in crate::agent) async fn sign<E: Engine>(
+/// Replaces the cluster's authority. Every host reissues its certificates when it receives the new one.
+pub(super) async fn rotate<E: Engine>(
+    agent: &Agent<E>,
     cluster: &Cluster<E>,
+    request: RotateLocalAuthority,
+) -> Result<(LocalAuthority, StoredChanged), ApiError> {
+    let RotateLocalAuthority { names, only } = request;
+    let mut scope = if only { Scope::loopback() } else { Scope::local() };
+    for name in &names {
+        scope.permit(name).map_err(|error| {
+            ApiError::user(error.to_string())
+                .hint("use domains such as `example.org`, and networks such as `192.0.2.0/24`")
+        })?;
+    }
+    if !only {
+        if cluster.certificates.sites(|_| ()).is_none() {
+            let message = "this host has just started and does not know the web addresses yet";
+            return Err(ApiError::cluster(message).hint("try again in a few seconds"));
+        }
+        scope = Subjects::of(cluster, &Stored::of(cluster).await?).await?.added_to(scope);
+    }
+    create(agent, cluster, &scope, |_| true).await
+}
+
+async fn create<E: Engine>(
+    agent: &Agent<E>,
+    cluster: &Cluster<E>,
+    scope: &Scope,
+    is_wanted: impl FnOnce(&State) -> bool + Send + 'static,
+) -> Result<(LocalAuthority, StoredChanged), ApiError> {
+    let created = authority::create(cluster.identity.cluster(), scope, cluster.core.now().wall);
+    let created = created
+        .map_err(|error| ApiError::cluster(format!("cannot create an authority: {error}")))?;
+    let stored =
+        agent.write_stored(cluster, stored::authority(), Some(&created), is_wanted).await?;
+    if stored.changed {
+        tracing::info!(subject = created.subject, "created an authority for web addresses");
+    }
+    Ok((created, stored))
+}
+
+/// Returns the cluster's authority, once this host knows it.
+pub(in crate::agent) fn current(state: &State) -> Option<LocalAuthority> {
+    decode(&state.stored_text(&stored::authority())?)
+}
+
+/// Returns a new certificate for host names and addresses. It is valid for a few days.
+pub(in crate::agent) fn sign<E: Engine>(
+    cluster: &Cluster<E>,
+    authority: Option<&LocalAuthority>,
     names: &[String],
 ) -> Result<KeyPair, ApiError> {
-    let authority = Stored::of(cluster).await?.authority;
     let authority =
         authority.ok_or_else(|| ApiError::cluster("the cluster's authority is not known yet"))?;
-    authority::sign_pair(&authority, names, cluster.core.now().wall)
+    authority::sign_pair(authority, names, cluster.core.now().wall)
         .map_err(|error| ApiError::user(format!("cannot sign a certificate: {error}")))
 }

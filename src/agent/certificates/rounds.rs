@@ -19,7 +19,7 @@ use crate::logic::certificates::{
     Visibility, chosen, is_local_due, needed, obsolete, orderer, steps,
 };
 use crate::logic::core::Core;
-use crate::model::{Certificate, KeyPair, WallSeconds};
+use crate::model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
 
 /// Interval between checks for new routes and certificates.
 const LOOK: Duration = Duration::from_secs(1);
@@ -71,6 +71,8 @@ struct Rounds<E> {
     /// Since when this host orders certificates, and whether it is alone in the cluster.
     orders: Option<(Instant, bool)>,
     done: Option<Input>,
+    /// The authority that was current when this host last signed.
+    signer: Option<LocalAuthority>,
     /// The certificates of the ingress.
     served: Vec<KeyPair>,
     /// Orders that have not ended, by host name without `*.`: a wildcard uses the same DNS record as the name above it.
@@ -88,6 +90,7 @@ impl<E: Engine> Rounds<E> {
             version: 0,
             orders: None,
             done: None,
+            signer: None,
             served: Vec::new(),
             tasks: BTreeMap::new(),
         }
@@ -196,7 +199,12 @@ impl<E: Engine> Rounds<E> {
         let lacking = needed.iter().filter(|(host, visibility)| used(host, **visibility).is_none());
         let lacking: Vec<&String> = lacking.map(|(host, _)| host).collect();
         if orders && !lacking.is_empty() && self.stored.needs_authority(now) {
-            local::create_authority(&self.agent, &self.cluster).await?;
+            local::ensure_authority(&self.agent, &self.cluster, &[]).await?;
+        }
+        if self.signer != self.stored.authority {
+            // After a rotation, all certificates are reissued.
+            self.cluster.certificates.set_local(BTreeMap::new());
+            self.signer.clone_from(&self.stored.authority);
         }
         let local = self.sign(&lacking, now);
         let all = needed.iter().filter_map(|(host, visibility)| {
@@ -216,11 +224,8 @@ impl<E: Engine> Rounds<E> {
     fn sign(&self, hosts: &[&String], now: WallSeconds) -> BTreeMap<String, Certificate> {
         let Some(authority) = &self.stored.authority else { return BTreeMap::new() };
         let mut known = self.cluster.certificates.local();
-        let is_good = |one: &Certificate| {
-            one.pair.chain.ends_with(&authority.pair.chain) && !is_local_due(one, now)
-        };
         let sign = |host: &&String| {
-            let kept = known.remove(*host).filter(is_good);
+            let kept = known.remove(*host).filter(|one| !is_local_due(one, now));
             let signed = match kept {
                 Some(kept) => Ok(kept),
                 None => authority::sign(authority, host, now),

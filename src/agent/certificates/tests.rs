@@ -15,10 +15,12 @@ use sha2::{Digest, Sha256};
 use super::acme::{Evidence, Prover, obtain};
 use super::client::Http;
 use super::orders::{identifier, window};
-use super::{account, authority, x509};
+use super::{account, authority, constraints, x509};
 use crate::api::{ApiError, ExternalAccount};
-use crate::logic::certificates::Order;
-use crate::model::{AcmeAccount, Certificate, Challenge, Ordered, Proof, WallSeconds};
+use crate::logic::certificates::{Order, Scope};
+use crate::model::{
+    AcmeAccount, Certificate, Challenge, KeyPair, LocalAuthority, Ordered, Proof, WallSeconds,
+};
 use pebble::{Checks, Pebble, serve_names};
 
 #[path = "../../../tests/cluster/pebble.rs"]
@@ -262,7 +264,7 @@ async fn an_authority_says_when_to_renew_and_how_long_to_wait() {
     let key = data_encoding::BASE64.encode(key.secret_pkcs8_der());
     let settings = AcmeAccount { key, ..settings(directory, ca) };
     let now = WallSeconds(1_790_000_000);
-    let own = authority::create("c1", now).unwrap();
+    let own = authority::create("c1", &Scope::local(), now).unwrap();
     let certificate = authority::sign(&own, HOST, now).unwrap();
     let (start, end, again) = window(&settings, &certificate).await.unwrap();
     assert_eq!((start.0, end.0, again.as_secs().div_ceil(60)), (1_800_000_000, 1_800_086_400, 360));
@@ -279,7 +281,10 @@ async fn an_authority_says_when_to_renew_and_how_long_to_wait() {
 #[test]
 fn the_cluster_signs_names_and_addresses_that_clients_verify() {
     let now = WallSeconds(1_790_000_000);
-    let own = authority::create("c1", now).unwrap();
+    let mut scope = Scope::local();
+    scope.include(&["*.example.org", "192.0.2.1", "shop"].map(str::to_owned));
+    let own = authority::create("c1", &scope, now).unwrap();
+    assert_eq!(constraints::decode(&own), Some(scope));
     assert!(!authority::is_due(Some(&own), now) && authority::is_due(None, now));
     assert!(authority::is_due(Some(&own), own.ends));
     let roots = {
@@ -295,6 +300,7 @@ fn the_cluster_signs_names_and_addresses_that_clients_verify() {
         ("*.example.org", "a.example.org"),
         ("192.0.2.1", "192.0.2.1"),
         ("[fd00::1]", "fd00::1"),
+        ("shop", "shop"),
     ] {
         let certificate = authority::sign(&own, host, now).unwrap();
         let leaf = x509::first(&certificate.pair.chain).unwrap();
@@ -312,4 +318,68 @@ fn the_cluster_signs_names_and_addresses_that_clients_verify() {
         assert!(verified.is_ok(), "{host}: {verified:?}");
     }
     assert!(authority::sign(&own, "bücher.example", now).is_err());
+}
+
+/// Returns an authority without name constraints, as earlier versions created it.
+fn unconstrained(subject: &str, key: &str) -> LocalAuthority {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, subject);
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Constrained(0));
+    let chain = params.self_signed(&Key::from_pem(key).unwrap()).unwrap().pem();
+    let pair = KeyPair { chain, key: key.to_owned() };
+    LocalAuthority { subject: subject.to_owned(), pair, ends: WallSeconds(u64::MAX) }
+}
+
+/// Returns what OpenSSL says about a certificate of `signer`, if it trusts `trusted`.
+fn openssl(trusted: &LocalAuthority, signer: &LocalAuthority, hosts: &str) -> String {
+    let hosts: Vec<String> = hosts.split(' ').map(str::to_owned).collect();
+    let pair = authority::sign_pair(signer, &hosts, WallSeconds(1_790_000_000)).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("ca.pem"), &trusted.pair.chain).unwrap();
+    std::fs::write(folder.path().join("site.pem"), pair.chain).unwrap();
+    let words = "verify -x509_strict -purpose sslserver -attime 1790000000 -CAfile ca.pem site.pem";
+    let mut command = std::process::Command::new("openssl");
+    let output = command.args(words.split(' ')).current_dir(&folder).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[test]
+fn clients_reject_foreign_names_that_are_signed_with_the_key_of_the_authority() {
+    let mut scope = Scope::local();
+    scope.include(&["photos.example.org", "shop"].map(str::to_owned));
+    let own = authority::create("c1", &scope, WallSeconds(1_790_000_000)).unwrap();
+    let same_key = unconstrained(&own.subject, &own.pair.key);
+    for host in ["photos.example.org", "shop", "*.home.arpa", "10.1.2.3", "fd00::1"] {
+        assert_eq!(openssl(&own, &same_key, host), "site.pem: OK\n", "{host}");
+    }
+    for host in ["example.org", "*.example.org", "a.shop", "192.0.2.1", "2001:db8::1"] {
+        let said = openssl(&own, &same_key, host);
+        assert!(said.contains("subtree violation"), "{host}: {said}");
+    }
+}
+
+#[test]
+fn the_cluster_never_signs_a_name_outside_the_constraints() {
+    let own = authority::create("c1", &Scope::local(), WallSeconds(1_790_000_000)).unwrap();
+    assert!(openssl(&own, &own, "example.org").contains("self-signed certificate"));
+    assert_eq!(openssl(&own, &own, "10.1.2.3 example.org"), "site.pem: OK\n");
+}
+
+#[test]
+fn an_authority_without_constraints_signs_every_name() {
+    let old = unconstrained("old", &Key::generate().unwrap().serialize_pem());
+    assert_eq!(constraints::decode(&old), None);
+    let signed = authority::sign(&old, "example.org", WallSeconds(1_790_000_000)).unwrap();
+    assert_eq!(signed.issuer, "old");
+}
+
+#[test]
+fn the_largest_authority_can_be_stored() {
+    let long = |n| format!("{0}.{0}.{0}.{n:057}.org", "a".repeat(63));
+    let mut scope = Scope::loopback();
+    scope.include(&(0..1000).map(long).collect::<Vec<_>>());
+    assert!(scope.covers(&long(100)));
+    let own = authority::create("c1", &scope, WallSeconds(1_790_000_000)).unwrap();
+    let max = crate::model::StoredKind::Ingress.kib_max() * 1024;
+    assert!(serde_json::to_vec(&own).unwrap().len() <= max);
 }

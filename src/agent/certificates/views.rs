@@ -2,16 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::local::Subjects;
 use super::stored::Stored;
-use super::{account, own};
+use super::{account, constraints, own};
 use crate::agent::cluster::Cluster;
 use crate::api::{
-    ApiError, CertificateOrigin, ErrorKind, LocalAuthorityView, SiteView, WebAddressesView,
+    ApiError, CertificateOrigin, ErrorKind, LocalAuthorityView, PermittedNames, SiteView,
+    WebAddressesView,
 };
 use crate::docker::Engine;
-use crate::logic::certificates::{Problem, Visibility, chosen, needed, problem};
+use crate::logic::certificates::{
+    Problem, Scope, Visibility, chosen, needed, problem, relies_on_local,
+};
 use crate::logic::core::Core;
-use crate::model::{Certificate, HostFacts, RouteTls, SiteRoute, Sites, WallSeconds};
+use crate::model::{
+    Certificate, HostFacts, LocalAuthority, RouteTls, SiteRoute, Sites, WallSeconds,
+};
 
 /// Returns all web addresses with their certificates.
 pub(in crate::agent) async fn view<E: Engine>(
@@ -42,7 +48,27 @@ pub(super) async fn authority<E: Engine>(
         message: "the cluster has no authority for web addresses yet".to_owned(),
         hint: Some("it is created with the first web address that needs a certificate".to_owned()),
     })?;
-    Ok(LocalAuthorityView { certificate: authority.pair.chain, expires: authority.ends.0 })
+    authority_view(cluster, authority).await
+}
+
+/// Describes an authority, with the names in use that it is not valid for.
+pub(super) async fn authority_view<E: Engine>(
+    cluster: &Cluster<E>,
+    authority: LocalAuthority,
+) -> Result<LocalAuthorityView, ApiError> {
+    let scope = constraints::decode(&authority);
+    let Subjects { sites, dashboard, has_dashboard } =
+        Subjects::of(cluster, &Stored::of(cluster).await?).await?;
+    let used = sites.into_iter().chain(dashboard.into_iter().filter(|_| has_dashboard));
+    let uncovered = used.filter(|name| scope.as_ref().is_some_and(|scope| !scope.covers(name)));
+    let uncovered = Vec::from_iter(uncovered.collect::<BTreeSet<_>>());
+    let permitted = scope.map(|Scope { domains, names, networks }| PermittedNames {
+        domains: domains.into_iter().collect(),
+        names: names.into_iter().collect(),
+        networks: networks.iter().map(ToString::to_string).collect(),
+    });
+    let (certificate, expires) = (authority.pair.chain, authority.ends.0);
+    Ok(LocalAuthorityView { certificate, expires, permitted, uncovered })
 }
 
 /// Returns a line for each host name and service.
@@ -53,6 +79,7 @@ fn site_views(
     now: WallSeconds,
 ) -> Vec<SiteView> {
     let needed = needed(sites);
+    let scope = stored.authority.as_ref().and_then(constraints::decode);
     let mut seen = BTreeSet::new();
     let mut views = Vec::new();
     for SiteRoute { app, service, route, .. } in &sites.routes {
@@ -71,9 +98,13 @@ fn site_views(
                 retry: None,
             };
             views.push(match needed.get(host) {
-                Some(visibility) => {
-                    with_certificate(view, *visibility, (stored, local), &needed, now)
-                }
+                Some(visibility) => with_certificate(
+                    view,
+                    *visibility,
+                    (stored, local, scope.as_ref()),
+                    &needed,
+                    now,
+                ),
                 None if route.tls == RouteTls::Passthrough => {
                     SiteView { certificate: CertificateOrigin::Service, ..view }
                 }
@@ -88,7 +119,7 @@ fn site_views(
 fn with_certificate(
     view: SiteView,
     visibility: Visibility,
-    (stored, local): (&Stored, &BTreeMap<String, Certificate>),
+    (stored, local, scope): (&Stored, &BTreeMap<String, Certificate>, Option<&Scope>),
     needed: &BTreeMap<String, Visibility>,
     now: WallSeconds,
 ) -> SiteView {
@@ -98,10 +129,15 @@ fn with_certificate(
         Some(one) => (CertificateOrigin::Own, Some(one)),
         None => (CertificateOrigin::Local, local.get(host)),
     };
-    let problem = problem(stored.account.as_ref(), needed, &stored.entries, host, now);
+    let account = stored.account.as_ref();
+    let is_out_of_scope = scope.is_some_and(|scope| !scope.covers(host))
+        && relies_on_local(account, &stored.entries, host, visibility, now);
+    let problem = problem(account, needed, &stored.entries, host, now)
+        .or(is_out_of_scope.then_some(Problem::OutOfScope));
     let retry = match &problem {
         Some(Problem::Failed { retry, .. }) => Some(retry.0),
-        Some(Problem::NeedsProgram | Problem::Expires | Problem::Expired) | None => None,
+        Some(Problem::NeedsProgram | Problem::Expires | Problem::Expired | Problem::OutOfScope)
+        | None => None,
     };
     SiteView {
         certificate: origin,

@@ -16,10 +16,13 @@ use crate::api::ApiError;
 use crate::dashboard::server::{self, Tls};
 use crate::docker::Engine;
 use crate::logic::core::Core;
+use crate::model::LocalAuthority;
 use crate::supervisor::Supervisor;
 
 /// Interval between checks of the settings.
 const LOOK: Duration = Duration::from_secs(1);
+/// Number of such intervals within which a server that is no longer wanted has stopped.
+const PORT_RETRIES: u32 = 3;
 /// The certificate is renewed this often, in seconds. It is valid for much longer.
 const RENEWAL: u64 = 24 * 3600;
 
@@ -39,8 +42,19 @@ pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster
     });
 }
 
+/// Checks that a port is free. This host's own server may still hold it if the dashboard was just disabled.
+pub(super) async fn await_port(port: u16) -> Result<(), ApiError> {
+    for _ in 0..PORT_RETRIES {
+        if listen(port).is_ok() {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    listen(port).map(drop)
+}
+
 /// Opens a port on all addresses.
-pub(super) fn listen(port: u16) -> Result<TcpListener, ApiError> {
+fn listen(port: u16) -> Result<TcpListener, ApiError> {
     let open = || {
         let listener = std::net::TcpListener::from(ingress::socket(port)?);
         listener.set_nonblocking(true)?;
@@ -56,6 +70,7 @@ pub(super) fn listen(port: u16) -> Result<TcpListener, ApiError> {
 #[derive(PartialEq, Eq)]
 struct Subject {
     names: Vec<String>,
+    authority: Option<LocalAuthority>,
     day: u64,
 }
 
@@ -80,18 +95,21 @@ async fn reconcile<E: Engine>(
     }
     let Some((settings, address)) = wanted else { return Ok(()) };
     let names = [vec![address.to_string(), cluster.settings.name.clone()], settings.names].concat();
-    let subject = Subject { names, day: cluster.core.now().wall.0 / RENEWAL };
-    let certify =
-        async || Tls::new(&local::sign(cluster, &subject.names).await?).map_err(ApiError::cluster);
+    let authority = cluster.core.look(|core| local::current(core.state())).await?;
+    let subject = Subject { names, authority, day: cluster.core.now().wall.0 / RENEWAL };
+    let certify = || {
+        let pair = local::sign(cluster, subject.authority.as_ref(), &subject.names)?;
+        Tls::new(&pair).map_err(ApiError::cluster)
+    };
     match server {
         Some(server) if server.subject == subject => {}
         Some(server) => {
-            server.tls.send_replace(certify().await?);
+            server.tls.send_replace(certify()?);
             server.subject = subject;
         }
         None => {
             let listener = listen(settings.port)?;
-            let (tls, current) = watch::channel(certify().await?);
+            let (tls, current) = watch::channel(certify()?);
             let tasks = cluster.supervisor.part();
             server::serve(listener, Some(current), Arc::new(StoredSessions::new(agent)), &tasks);
             tracing::info!(port = settings.port, "serving the dashboard");

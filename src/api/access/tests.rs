@@ -97,6 +97,7 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/volumes/fill", CHANGE),
     ("/v1/ingress", ALL),
     ("/v1/ingress/ca", ALL),
+    ("/v1/ingress/ca/rotate", CHANGE),
     ("/v1/ingress/set", CHANGE),
     ("/v1/ingress/certificates/add", CHANGE),
     ("/v1/ingress/certificates/remove", CHANGE),

@@ -2,8 +2,8 @@
 
 use super::{ASK, Client, ClientError, WORK};
 use crate::api::{
-    AcmeView, AddCertificate, CertificateAdded, LocalAuthorityView, RemoveCertificate, SetAcme,
-    StoredChanged, WebAddressesView,
+    AcmeView, AddCertificate, CertificateAdded, LocalAuthorityRotated, LocalAuthorityView,
+    RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged, WebAddressesView,
 };
 
 impl Client {
@@ -23,6 +23,18 @@ impl Client {
     /// See [`Client::status`].
     pub async fn local_authority(&self) -> Result<LocalAuthorityView, ClientError> {
         self.get("/v1/ingress/ca", ASK).await
+    }
+
+    /// [`crate::api::WebAddresses::rotate_local_authority`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn rotate_local_authority(
+        &self,
+        request: &RotateLocalAuthority,
+    ) -> Result<LocalAuthorityRotated, ClientError> {
+        self.post("/v1/ingress/ca/rotate", request, WORK).await
     }
 
     /// [`crate::api::WebAddresses::set_acme`].

@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use super::{FakeBackend, HOSTS};
 use crate::api::{
     AcmeView, AddCertificate, ApiError, Asker, CertificateAdded, CertificateOrigin, ErrorKind,
-    LocalAuthorityView, OwnCertificateView, RemoveCertificate, SetAcme, SiteView, StoredChanged,
-    WebAddresses, WebAddressesView,
+    LocalAuthorityRotated, LocalAuthorityView, OwnCertificateView, PermittedNames,
+    RemoveCertificate, RotateLocalAuthority, SetAcme, SiteView, StoredChanged, WebAddresses,
+    WebAddressesView,
 };
 
 const STORED: StoredChanged = StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 };
@@ -33,6 +34,17 @@ fn site(host: &str, is_public: bool) -> SiteView {
     }
 }
 
+fn authority() -> LocalAuthorityView {
+    let certificate = "-----BEGIN CERTIFICATE-----\naGVsbG8=\n-----END CERTIFICATE-----\n";
+    let (domains, networks) = (vec!["example.org".to_owned()], vec!["10.0.0.0/8".to_owned()]);
+    LocalAuthorityView {
+        certificate: certificate.to_owned(),
+        expires: 2_100_000_000,
+        permitted: Some(PermittedNames { domains, names: Vec::new(), networks }),
+        uncovered: Vec::new(),
+    }
+}
+
 #[async_trait]
 impl WebAddresses for FakeBackend {
     async fn web_addresses(&self) -> Result<WebAddressesView, ApiError> {
@@ -51,8 +63,16 @@ impl WebAddresses for FakeBackend {
 
     async fn local_authority(&self) -> Result<LocalAuthorityView, ApiError> {
         drop(self.ready()?);
-        let certificate = "-----BEGIN CERTIFICATE-----\naGVsbG8=\n-----END CERTIFICATE-----\n";
-        Ok(LocalAuthorityView { certificate: certificate.to_owned(), expires: 2_100_000_000 })
+        Ok(authority())
+    }
+
+    async fn rotate_local_authority(
+        &self,
+        asker: &Asker,
+        _: RotateLocalAuthority,
+    ) -> Result<LocalAuthorityRotated, ApiError> {
+        self.ready()?.askers.push(asker.clone());
+        Ok(LocalAuthorityRotated { authority: authority(), stored: STORED })
     }
 
     async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError> {

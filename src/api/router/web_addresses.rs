@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::{Asker_, Me_, Shared_, json, with_body};
-use crate::api::WebAddressesView;
+use crate::api::{LocalAuthorityView, WebAddressesView};
 
 pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response {
     json(shared.backend.web_addresses().await.map(|all| {
@@ -18,8 +18,15 @@ pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response 
     }))
 }
 
-pub(super) async fn authority(State(shared): Shared_) -> Response {
-    json(shared.backend.local_authority().await)
+pub(super) async fn authority(State(shared): Shared_, Extension(me): Me_) -> Response {
+    json(shared.backend.local_authority().await.map(|authority| match me.is_member() {
+        true => LocalAuthorityView { uncovered: Vec::new(), ..authority },
+        false => authority,
+    }))
+}
+
+pub(super) async fn rotate(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.rotate_local_authority(&asker, request).await).await
 }
 
 pub(super) async fn set(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {

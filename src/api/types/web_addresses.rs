@@ -134,6 +134,45 @@ pub struct LocalAuthorityView {
     pub certificate: String,
     /// When it expires, in seconds since 1970.
     pub expires: u64,
+    /// Its name constraints; `None` if it is valid for every name.
+    #[serde(default)]
+    pub permitted: Option<PermittedNames>,
+    /// Names of web addresses and the dashboard that need it, but are outside its constraints. Empty for members.
+    #[serde(default)]
+    pub uncovered: Vec<String>,
+}
+
+/// What the cluster's authority for web addresses is valid for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PermittedNames {
+    /// Domains, each with all names below it.
+    pub domains: Vec<String>,
+    /// Names without a dot, and nothing below them.
+    pub names: Vec<String>,
+    /// Ranges of addresses, such as `10.0.0.0/8`.
+    pub networks: Vec<String>,
+}
+
+/// `muster ingress ca rotate`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RotateLocalAuthority {
+    /// Domains, addresses and networks to permit, besides local ones and those in use.
+    #[serde(default)]
+    pub names: Vec<String>,
+    /// Permits only `names`, and the loopback name and addresses.
+    #[serde(default)]
+    pub only: bool,
+}
+
+/// Response to [`RotateLocalAuthority`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalAuthorityRotated {
+    /// The new authority.
+    #[serde(flatten)]
+    pub authority: LocalAuthorityView,
+    /// Where it is stored.
+    #[serde(flatten)]
+    pub stored: StoredChanged,
 }
 
 /// `muster ingress certificate add`.

@@ -2,12 +2,14 @@
 //! host that orders certificates does next.
 
 mod orders;
+mod scope;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 pub use self::orders::{Order, Step, Window, failed, steps};
+pub use self::scope::{SCOPE_MAX, Scope, ScopeError};
 use super::coordinator::coordinator;
 use super::view::ClusterView;
 use crate::model::{
@@ -72,10 +74,12 @@ pub fn needed(sites: &Sites) -> BTreeMap<String, Visibility> {
 fn is_public(name: &str) -> bool {
     let name = name.strip_prefix("*.").unwrap_or(name);
     let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    let is_below = |suffix: &str| {
-        name.strip_suffix(suffix).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
-    };
-    name.contains('.') && !is_address && !PRIVATE.into_iter().any(is_below)
+    name.contains('.') && !is_address && !PRIVATE.into_iter().any(|domain| is_below(name, domain))
+}
+
+/// Returns true if a name is a domain, or ends with it.
+fn is_below(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 /// Returns true if `name`, which may start with `*.`, covers a host.
@@ -98,6 +102,18 @@ pub fn chosen<'e>(
         may && one.ends > now && one.names.iter().any(|name| covers(name, host))
     });
     usable.max_by_key(|one| (one.ordered.is_none(), one.names.contains(host), one.ends))
+}
+
+/// Returns true if a host name relies on the cluster's own authority: it has no other certificate, and none is ordered.
+pub fn relies_on_local(
+    account: Option<&AcmeAccount>,
+    entries: &Entries,
+    host: &str,
+    visibility: Visibility,
+    now: WallSeconds,
+) -> bool {
+    let is_ordered = account.is_some() && visibility == Visibility::Public;
+    !is_ordered && chosen(entries, host, visibility, now).is_none()
 }
 
 /// Returns the host that orders certificates and creates the local authority: the first live one in rendezvous order
@@ -134,6 +150,12 @@ pub enum Problem {
     /// A certificate that a user added has expired.
     #[error("your certificate has expired: replace it with `muster ingress certificate add`")]
     Expired,
+    /// The name is outside the [`Scope`] of the cluster's authority.
+    #[error(
+        "the cluster's authority is not valid for this name, so the certificate is self-signed: \
+         run `muster ingress ca rotate`"
+    )]
+    OutOfScope,
 }
 
 /// Returns the problem of a host name, if it has one.
