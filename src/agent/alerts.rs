@@ -1,8 +1,9 @@
 //! Alerts. [`crate::logic::alerts`] decides when they are sent.
 //!
-//! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` formats it, and `send`
-//! delivers it. This file manages the channels.
+//! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` formats it, `markup`
+//! escapes it, and `send` delivers it. This file manages the channels.
 
+mod markup;
 mod message;
 mod problems;
 pub(super) mod rounds;

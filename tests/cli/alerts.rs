@@ -3,6 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use muster::docker::fake::{Behaviour, FakeImage};
+
 use crate::harness::{inside, wait_until};
 use crate::people::{Host, laptop, refused, well};
 use crate::receivers::Receiver;
@@ -115,5 +117,44 @@ fn a_host_that_is_down_is_reported_once_and_so_is_its_return() {
             assert_eq!((count("firing"), count("resolved")), (1, 1), "{:?}", web.messages());
         }
         assert!(web.n_refused() >= 2);
+    });
+}
+
+#[test]
+fn text_from_a_container_stays_text() {
+    inside("alerts::text_from_a_container_stays_text", || {
+        let host = Host::new();
+        well(&host.run("init --name one"));
+        let (chat, phone, mail) = (Receiver::http(), Receiver::http(), Receiver::smtp());
+        for channel in [
+            format!("chat --webhook http://127.0.0.1:{}/", chat.port),
+            format!("phone --ntfy http://127.0.0.1:{}/topic", phone.port),
+            format!("mail --email a@example.org --smtp smtp+plain://127.0.0.1:{}", mail.port),
+        ] {
+            well(&host.run(&format!("notify add {channel} --after 0 --no-test")));
+        }
+        let reason = "=?UTF-8?B?Cg==?= <!channel> @everyone [a](https://a.example)";
+        let behaviour = Behaviour { fail_start: Some(reason.to_owned()), ..Behaviour::default() };
+        host.engine.with(|engine| engine.add_image("loud:1", FakeImage::new(behaviour)));
+        host.sandbox.write("compose.yaml", "services: {web: {image: 'loud:1'}}");
+        host.run("up --detach");
+        wait_until("the alert", || {
+            [&chat, &phone, &mail].iter().all(|to| to.count("shop/web") > 0)
+        });
+
+        let hook = chat.messages().remove(0);
+        let json: serde_json::Value =
+            serde_json::from_str(hook.split_once("\r\n\r\n").unwrap().1).unwrap();
+        assert!(json["alerts"][0]["message"].as_str().unwrap().contains(reason), "{json}");
+        for (field, channel) in [("text", "&lt;!channel&gt;"), ("content", "<!channel>")] {
+            let text = json[field].as_str().unwrap();
+            assert!(text.contains(channel) && text.ends_with('`'), "{text}");
+            assert!(!text.contains("@everyone") && !text.contains("https://"), "{text}");
+        }
+        assert_eq!(phone.count(reason), 1, "only the body has it: {:?}", phone.messages());
+        for message in [phone.messages().remove(0), mail.messages().remove(0)] {
+            let (headers, _) = message.split_once("\r\n\r\n").unwrap();
+            assert!(headers.contains("?UTF-8?B?Cg") && !headers.contains("=?UTF-8"), "{headers}");
+        }
     });
 }

@@ -1,7 +1,9 @@
 //! The text and the JSON of a message with alerts. Pure.
 
 use serde::Serialize;
+use serde_json::json;
 
+use super::markup;
 use crate::logic::alerts::Notice;
 use crate::model::{Alert, AlertKind, WallSeconds};
 
@@ -9,6 +11,8 @@ use crate::model::{Alert, AlertKind, WallSeconds};
 const TEXT_MAX: usize = 1_900;
 /// Maximum length of the title in characters.
 const TITLE_MAX: usize = 120;
+/// Discord's message flag that turns off previews of links.
+const SUPPRESS_EMBEDS: u32 = 1 << 2;
 
 /// One message. Webhooks and commands get it as JSON.
 #[derive(Debug, Serialize)]
@@ -19,8 +23,11 @@ pub(super) struct Message {
     host: String,
     /// A summary.
     pub(super) title: String,
-    /// One line per alert. Slack and Mattermost show this field.
-    pub(super) text: String,
+    /// One line per alert, for receivers that show plain text.
+    #[serde(skip)]
+    pub(super) plain: String,
+    /// The same for Slack and Mattermost.
+    text: String,
     /// The same for Discord.
     content: String,
     alerts: Vec<Item>,
@@ -36,7 +43,7 @@ struct Item {
 
 impl Message {
     pub(super) fn new(cluster: &str, host: &str, notices: &[Notice]) -> Self {
-        let lines: Vec<String> = notices.iter().map(line).collect();
+        let lines: Vec<String> = notices.iter().map(|one| line(one, str::to_owned)).collect();
         let n_resolved = notices.iter().filter(|notice| notice.is_resolved).count();
         let title = match (lines.as_slice(), notices.len() - n_resolved) {
             ([only], _) => only.chars().take(TITLE_MAX).collect(),
@@ -49,13 +56,16 @@ impl Message {
             alert: notice.alert.clone(),
             since: notice.since,
         };
-        let text = joined(&lines);
+        let escaped = |escape: fn(&str) -> String| {
+            joined(&notices.iter().map(|one| line(one, escape)).collect::<Vec<_>>())
+        };
         Self {
             cluster: cluster.to_owned(),
             host: host.to_owned(),
             title: format!("muster: {title}"),
-            content: text.clone(),
-            text,
+            plain: joined(&lines),
+            text: escaped(markup::slack),
+            content: escaped(markup::markdown),
             alerts: notices.iter().map(item).collect(),
         }
     }
@@ -65,14 +75,20 @@ impl Message {
         self.alerts.iter().any(|one| one.status == "firing" && one.alert.kind != AlertKind::Test)
     }
 
+    /// Returns the JSON, with the options that turn off mentions and previews in Discord and Slack.
     pub(super) fn json(&self) -> String {
-        serde_json::to_string(self).expect("it contains only strings and numbers")
+        let mut json = json!(self);
+        json["allowed_mentions"] = json!({"parse": []});
+        json["flags"] = SUPPRESS_EMBEDS.into();
+        json["unfurl_links"] = false.into();
+        json["unfurl_media"] = false.into();
+        json.to_string()
     }
 }
 
-fn line(notice: &Notice) -> String {
+fn line(notice: &Notice, escape: fn(&str) -> String) -> String {
     let resolved = if notice.is_resolved { "resolved: " } else { "" };
-    format!("{resolved}{}", notice.alert.message)
+    format!("{resolved}{}", escape(&notice.alert.message))
 }
 
 /// Joins as many lines as fit.
@@ -110,9 +126,20 @@ mod tests {
         let expected = serde_json::json!({
             "cluster": "c1", "host": "h1", "title": format!("muster: {text}"),
             "text": text, "content": text, "alerts": [alert],
+            "allowed_mentions": {"parse": []}, "flags": 4,
+            "unfurl_links": false, "unfurl_media": false,
         });
-        assert_eq!(serde_json::to_value(&message).unwrap(), expected);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&message.json()).unwrap(), expected);
         assert!(!message.is_urgent());
+    }
+
+    #[test]
+    fn escaping_does_not_make_a_message_too_long() {
+        let mut notice = down(2, false);
+        notice.alert.message = "&".repeat(300);
+        let message = Message::new("c1", "h1", &vec![notice; 5]);
+        assert!(message.text.len() < 2000 && message.text.starts_with("`&amp;"));
+        assert_eq!(message.content.lines().count(), 5);
     }
 
     #[test]

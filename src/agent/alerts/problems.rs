@@ -46,7 +46,11 @@ pub(super) fn of_certificates(all: &WebAddressesView) -> impl Iterator<Item = Al
 }
 
 fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
-    let line = message.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+    // Besides control characters, Unicode has separators for lines, and overrides of the direction of text.
+    let is_layout = |letter: char| {
+        letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let line = message.chars().map(|letter| if is_layout(letter) { ' ' } else { letter });
     Alert { kind, subject: subject.to_owned(), message: line.take(MESSAGE_MAX).collect() }
 }
 
@@ -169,7 +173,8 @@ mod tests {
     #[test]
     fn replicas_that_crash_fail_their_checks_or_have_no_host_are() {
         let crashes = |one: &mut ReplicaView| {
-            (one.phase, one.reason) = (Some(Phase::Backoff), Some("exit code 1\nagain".to_owned()));
+            (one.phase, one.reason) =
+                (Some(Phase::Backoff), Some("exit\u{2028}code\u{202e}1\nagain".to_owned()));
         };
         check(crashes, Some(": exit code 1 again"));
         check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Unhealthy), Some(""));

@@ -7,6 +7,7 @@ use lettre::transport::smtp::authentication::Credentials;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use url::Url;
 
+use super::markup;
 use super::message::Message;
 use crate::agent::outbound::{self, DELIVERY, Endpoint, SendError};
 use crate::agent::programs;
@@ -65,7 +66,7 @@ pub(super) async fn send(receiver: &Receiver, message: &Message) -> Result<(), S
             }
             Receiver::Ntfy { url } => publish(parse(url, HTTP)?, message).await,
             Receiver::Email { smtp, from, to } => {
-                let email = email(from, to, &message.title, &message.text);
+                let email = email(from, to, &markup::header(&message.title), &message.plain);
                 let email = email.map_err(SendError::Failed)?;
                 // lettre's error messages already include their causes.
                 let failed =
@@ -83,13 +84,13 @@ pub(super) async fn send(receiver: &Receiver, message: &Message) -> Result<(), S
 async fn publish(url: Url, message: &Message) -> Result<(), SendError> {
     // Headers are ASCII; other text is encoded as in RFC 2047.
     let title = match message.title.is_ascii() {
-        true => message.title.clone(),
+        true => markup::header(&message.title),
         false => format!("=?UTF-8?B?{}?=", BASE64.encode(message.title.as_bytes())),
     };
     let (priority, tag) =
         if message.is_urgent() { ("high", "warning") } else { ("default", "white_check_mark") };
     let headers = [("title", title.as_str()), ("priority", priority), ("tags", tag)];
-    Endpoint::new(url)?.post("text/plain; charset=utf-8", &headers, message.text.clone()).await
+    Endpoint::new(url)?.post("text/plain; charset=utf-8", &headers, message.plain.clone()).await
 }
 
 fn email(from: &str, to: &[String], subject: &str, text: &str) -> Result<lettre::Message, String> {
