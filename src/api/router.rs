@@ -52,6 +52,7 @@ pub fn router(backend: Arc<dyn Backend>, stop: CancellationToken) -> Router {
     router
         .fallback(no_such_endpoint)
         .method_not_allowed_fallback(no_such_endpoint)
+        .layer(middleware::map_response(rejection_as_error))
         .with_state(shared)
 }
 

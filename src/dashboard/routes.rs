@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{DefaultBodyLimit, Path, Request, State, WebSocketUpgrade};
 use axum::http::header::{self, HeaderMap, HeaderName};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::session::{self, Sessions, api_error, no_session};
 use super::{files, shell};
+use crate::api::builds::BUILD_HEADER;
 use crate::api::console::CONSOLE_HEADER;
 use crate::api::router::browser_paths;
 use crate::api::{ApiError, SignIn, forbidden};
@@ -143,9 +144,13 @@ async fn forward(
         return Ok((StatusCode::UNAUTHORIZED, challenge, Json(no_session())).into_response());
     };
     let mut request = Request::new(body);
-    (*request.method_mut(), *request.uri_mut()) = (head.method, head.uri);
-    if let Some(console) = head.headers.get(CONSOLE_HEADER) {
-        request.headers_mut().insert(CONSOLE_HEADER, console.clone());
+    // The client needs the body of an error. This server leaves it out again.
+    let method = if head.method == Method::HEAD { Method::GET } else { head.method };
+    (*request.method_mut(), *request.uri_mut()) = (method, head.uri);
+    for name in [CONSOLE_HEADER, BUILD_HEADER] {
+        if let Some(value) = head.headers.get(name) {
+            request.headers_mut().insert(name, value.clone());
+        }
     }
     let response = client.relay(request).await.map_err(api_error)?;
     let ended = session::ended(shared.sessions, token.to_owned(), browser.address);

@@ -98,6 +98,18 @@ impl<E: Engine> Volumes for Agent<E> {
         request: CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
         let cluster = self.cluster()?;
+        let (from, to) = (request.from.clone(), request.to.clone());
+        if from == to {
+            return Err(ApiError::user("`from` and `to` are the same host"));
+        }
+        let find = move |core: &Core| {
+            let hosts = core.view().hosts;
+            [from, to].into_iter().find(|id| !hosts.contains_key(id))
+        };
+        if let Some(unknown) = cluster.core.look(find).await? {
+            return Err(ApiError::user(format!("no host has the id `{unknown}`"))
+                .hint("use the ids that `muster nodes --json` shows"));
+        }
         let what = format!("copy volume {} of {}", request.key, request.app);
         let result = if request.to == cluster.host {
             self.copy_volume_here(&cluster, &request).await

@@ -88,6 +88,15 @@ pub(super) fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {
     }
 }
 
+/// Converts the plain text with which axum rejects a path or a query to an error of the API.
+pub(super) async fn rejection_as_error(response: Response) -> Response {
+    if !response.status().is_client_error() || response.extensions().get::<ApiError>().is_some() {
+        return response;
+    }
+    let text = axum::body::to_bytes(response.into_body(), BODY_MAX).await.unwrap_or_default();
+    ApiError::user(format!("invalid request: {}", String::from_utf8_lossy(&text))).into_response()
+}
+
 pub(super) fn stream<T: Serialize + Send + 'static>(
     items: BoxStream<Result<Told<T>, ApiError>>,
     stop: CancellationToken,
