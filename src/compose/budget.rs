@@ -6,9 +6,13 @@ pub(crate) const READ_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum size of all interpolated values together, in bytes.
 pub(crate) const FILLED_BYTES_MAX: usize = 24 * 1024 * 1024;
 /// Maximum size of all files of variables, in bytes. A file counts for each service that reads it.
-pub(crate) const VARIABLE_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const VARIABLE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Memory that a variable takes besides its text, in bytes.
+pub(crate) const VARIABLE_OVERHEAD: usize = 128;
 /// Maximum number of values copied by `extends` and into `pre_start`.
 pub(crate) const COPIED_NODES_MAX: usize = 400_000;
+/// Maximum size of the texts that aliases, `extends`, `pre_start` and variables without a value copy, in bytes.
+pub(crate) const COPIED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Maximum number of ports of all services, with ranges expanded. Ten bytes can name 65536 ports.
 pub(crate) const PORTS_MAX: usize = 100_000;
 /// Maximum size of the key paths whose locations are stored, in bytes.
@@ -43,6 +47,7 @@ pub(crate) struct Budgets {
     pub(crate) filled: Budget,
     pub(crate) variables: Budget,
     pub(crate) copied: Budget,
+    pub(crate) copied_bytes: Budget,
     pub(crate) ports: Budget,
 }
 
@@ -53,6 +58,7 @@ impl Default for Budgets {
             filled: Budget::new(FILLED_BYTES_MAX),
             variables: Budget::new(VARIABLE_BYTES_MAX),
             copied: Budget::new(COPIED_NODES_MAX),
+            copied_bytes: Budget::new(COPIED_BYTES_MAX),
             ports: Budget::new(PORTS_MAX),
         }
     }

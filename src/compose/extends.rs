@@ -76,6 +76,9 @@ impl Loader<'_> {
             drop(self.report.error(at, message).hint(hint));
             return None;
         }
+        if !self.report.may_copy(node.n_bytes(), at) {
+            return None;
+        }
         let Some(extends) = node.get("extends") else { return Some(node.clone()) };
         let link = Link { file: place.file.to_path_buf(), service: name.to_owned() };
         let repeated = chain.contains(&link);

@@ -304,6 +304,9 @@ fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read:
         read::check_values(&tree, &mut loader.report);
         return None;
     }
+    if !loader.report.may_copy(normalise::n_inherited_bytes(&tree, &found.environment), tree.at) {
+        return None;
+    }
     normalise::fill_defaults(&mut tree, &found.environment, false);
     if !options.skip.normalisation {
         normalise::normalise(&mut tree, &name, &found.environment);

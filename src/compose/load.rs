@@ -151,7 +151,10 @@ impl<'o> Loader<'o> {
         }
         // Without interpolation, only included files have variables.
         if !self.raw || scope.chain.len() > 1 {
-            inherit(&mut tree, &scope.environment);
+            let n_bytes = normalise::n_inherited_bytes(&tree, &scope.environment);
+            if self.report.may_copy(n_bytes, tree.at) {
+                inherit(&mut tree, &scope.environment);
+            }
         }
         Some(tree)
     }

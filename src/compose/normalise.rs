@@ -159,6 +159,27 @@ fn normalise_container(container: &mut Map, variables: &Variables) {
     imply_dependencies(container);
 }
 
+/// Returns the number of bytes that variables add to a tree, where it names them without a value.
+pub(crate) fn n_inherited_bytes(node: &Node, variables: &Variables) -> usize {
+    let length = |name: &str| variables.get(name).map_or(0, String::len);
+    let of_names = |names: &Node| match &names.value {
+        Value::Map(map) => {
+            map.iter().filter(|(_, entry)| entry.value.is_null()).map(|(key, _)| length(key)).sum()
+        }
+        Value::List(items) => items.iter().filter_map(Node::as_text).map(length).sum(),
+        Value::Scalar(scalar) => length(&scalar.text),
+    };
+    let of_entry = |(key, entry): (&String, &Entry)| {
+        let own = if key == "environment" || key == "args" { of_names(&entry.value) } else { 0 };
+        own + n_inherited_bytes(&entry.value, variables)
+    };
+    match &node.value {
+        Value::Map(map) => map.iter().map(of_entry).sum(),
+        Value::List(items) => items.iter().map(|item| n_inherited_bytes(item, variables)).sum(),
+        Value::Scalar(_) => 0,
+    }
+}
+
 /// Sets names without a value from the variables.
 pub(crate) fn inherit(environment: &mut Node, variables: &Variables) {
     match &mut environment.value {

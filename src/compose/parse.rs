@@ -187,6 +187,9 @@ impl<'r> Builder<'r> {
         if depth > DEPTH_MAX {
             return self.too_deep(at);
         }
+        if !self.report.may_copy(target.node.n_bytes(), at) {
+            return Flow::Break(());
+        }
         let copy =
             Anchored { node: target.node.clone(), n_nodes: target.n_nodes, height: target.height };
         self.put(copy, 0)
@@ -208,6 +211,9 @@ impl<'r> Builder<'r> {
             let limit = EXPANSION_FLOOR.max(self.n_written * ANCHORED_FACTOR_MAX);
             if self.n_anchored > limit {
                 return self.too_expanded(limit, node.at);
+            }
+            if !self.report.may_copy(node.n_bytes(), node.at) {
+                return Flow::Break(());
             }
             let node = node.clone();
             self.anchors.insert(anchor, Anchored { node, n_nodes, height });

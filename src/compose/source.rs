@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::budget::{Budgets, READ_BYTES_MAX};
+use super::budget::{Budgets, COPIED_BYTES_MAX, READ_BYTES_MAX};
 use super::diagnostic::{Diagnostic, Excerpt, Location, Related, Severity};
 
 /// Maximum size of a file in bytes.
@@ -95,6 +95,20 @@ impl Report {
         let file = u32::try_from(self.sources.len()).expect("fewer sources than 2^32");
         self.sources.push(Source { name, text: Arc::clone(&text), lines });
         Some((file, text))
+    }
+
+    /// Accounts for text that is about to be copied. Returns false after reporting an error if that is too much.
+    pub(crate) fn may_copy(&mut self, n_bytes: usize, at: Span) -> bool {
+        if self.budgets.copied_bytes.is_spent() {
+            return false;
+        }
+        let fits = self.budgets.copied_bytes.take(n_bytes);
+        if !fits {
+            let message =
+                format!("the project repeats more than {} MiB of text", COPIED_BYTES_MAX >> 20);
+            drop(self.error(at, message).hint("put long texts into an image or a volume"));
+        }
+        fits
     }
 
     /// Makes every attempt to read a file fail.

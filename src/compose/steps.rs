@@ -30,7 +30,11 @@ pub(crate) fn inherit(tree: &mut Node, raw: bool, report: &mut Report) {
         let steps = service.get_mut("pre_start").map(|entry| &mut entry.value.value);
         let Some(Value::List(steps)) = steps else { continue };
         let n_nodes: usize = base.values().map(|entry| entry.value.n_nodes()).sum();
+        let n_bytes = base.values().map(|entry| entry.value.n_bytes()).sum();
         for step in steps {
+            if !report.may_copy(n_bytes, step.at) {
+                return;
+            }
             if !report.budgets.copied.take(n_nodes) {
                 let message = format!("steps inherit more than {COPIED_NODES_MAX} values");
                 let hint = "use fewer steps, or simplify the services with `pre_start`";

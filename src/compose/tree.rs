@@ -149,6 +149,17 @@ impl Node {
         }
     }
 
+    /// Returns the length of all its keys and texts.
+    pub(crate) fn n_bytes(&self) -> usize {
+        match &self.value {
+            Value::Scalar(scalar) => scalar.text.len(),
+            Value::List(items) => items.iter().map(Self::n_bytes).sum(),
+            Value::Map(map) => {
+                map.iter().map(|(key, entry)| key.len() + entry.value.n_bytes()).sum()
+            }
+        }
+    }
+
     /// Returns the kind of the value for messages.
     pub(crate) fn describe(&self) -> &'static str {
         match &self.value {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::budget::VARIABLE_BYTES_MAX;
+use super::budget::{VARIABLE_BYTES_MAX, VARIABLE_OVERHEAD};
 use super::copied::fence;
 use super::dotenv::{self, DotenvError, Unset};
 use super::paths::display_name;
@@ -109,8 +109,13 @@ impl Reader<'_> {
             }
         };
         let Some((source, text)) = text else { return };
+        if self.report.budgets.variables.is_spent() {
+            return;
+        }
         let known: usize = variables.values().map(String::len).sum();
-        if !self.report.budgets.variables.take(text.len() + known) {
+        let lines = text.lines().map(str::trim_start);
+        let n_lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).count();
+        if !self.report.budgets.variables.take(text.len() + known + n_lines * VARIABLE_OVERHEAD) {
             let most = VARIABLE_BYTES_MAX / 1024 / 1024;
             let message = format!("the services read more than {most} MiB from files of variables");
             let hint = "give each service only the variables that it needs";

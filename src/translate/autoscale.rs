@@ -22,6 +22,7 @@ use super::scope::{Scope, millis};
 use super::service::count;
 use muster_compose::project::{Service, parse_duration};
 use muster_core::logic::autoscale::Basis;
+use muster_core::model::limits::{REPLICAS_MAX, SCALE_INTERVALS_MS, SCALE_RULES_MAX};
 use muster_core::model::{
     Autoscale, HttpUrl, Resources, ScaleBehavior, ScaleMetric, ScaleRule, ScaleStep, ScaleTarget,
     Select, StepSize, Vertical,
@@ -33,14 +34,10 @@ pub const KEY: &str = "x-autoscale";
 pub const EXAMPLE: &str = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
 /// Default target for CPU utilisation, in percent.
 const CPU: f64 = 80.0;
-/// Maximum number of replicas of a service; more is probably a typo.
-const REPLICAS_MAX: u32 = 10_000;
-/// Maximum number of rules of a service. Each is queried every few seconds.
-const RULES_MAX: usize = 16;
 /// Maximum length of a window in milliseconds, the same as in Kubernetes.
-const TIME_MAX: u64 = 3_600_000;
+const TIME_MAX: u64 = *SCALE_INTERVALS_MS.end();
 /// Minimum time between two decisions in milliseconds. Hosts do not measure more often.
-const INTERVAL_MIN: u64 = 1_000;
+const INTERVAL_MIN: u64 = *SCALE_INTERVALS_MS.start();
 
 /// An error in the rules.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use super::scope::{Scope, millis};
 use super::service::own_network_mode;
 use muster_compose::project::parse_duration;
+use muster_core::model::limits::CHECK_INTERVALS_MS;
 use muster_core::model::{Ask, Check, Checks};
 
 const KEY: &str = "x-health";
@@ -19,9 +20,9 @@ const START_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRIES: u32 = 3;
 /// Minimum interval. More frequent probes would be a load.
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MIN: Duration = Duration::from_millis(*CHECK_INTERVALS_MS.start());
 /// Maximum of all durations.
-const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+const TIME_MAX: Duration = Duration::from_millis(*CHECK_INTERVALS_MS.end());
 /// Default range of successful HTTP status codes.
 const STATUS: (u16, u16) = (200, 399);
 const REMEDY: &str = "use for example `x-health: {http: {path: /healthz, port: 8080}, interval: \

@@ -52,7 +52,7 @@ pub(super) fn convert<'p>(
         let is_global = is_global(service);
         for mount in &mut service.volumes {
             let Some(path) = source(mount).filter(is_ours) else { continue };
-            if files.of(mount).is_some() {
+            if files.size_of(mount).is_some() {
                 continue;
             }
             // The location of a checkout differs between hosts.

@@ -1,6 +1,6 @@
 //! Converts jobs and their triggers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -53,6 +53,7 @@ pub(super) fn convert(
 fn schedule(scope: &mut Scope<'_>, value: &Value) -> Vec<Schedule> {
     let all = value.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut schedules: Vec<Schedule> = Vec::new();
+    let mut seen = BTreeSet::new();
     for value in all {
         let text = |key: &str| value.get(key).and_then(Value::as_str).map(str::to_owned);
         let cron = value.as_str().map(str::to_owned).or_else(|| text("cron")).unwrap_or_default();
@@ -82,7 +83,7 @@ fn schedule(scope: &mut Scope<'_>, value: &Value) -> Vec<Schedule> {
             };
             scope.refused(key, format!("`{schedule}`: {problem}"), remedy);
         }
-        if schedules.iter().all(|other| other.to_string() != schedule.to_string()) {
+        if seen.insert(schedule.to_string()) {
             schedules.push(schedule);
         }
     }

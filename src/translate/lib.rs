@@ -26,6 +26,7 @@ mod in_use;
 pub mod ingress;
 mod jobs;
 mod keys;
+mod limits;
 mod mounts;
 mod names;
 mod networks;
@@ -155,11 +156,50 @@ pub fn translate_checkout(project: &Project, context: &Context, root: &Path) -> 
 }
 
 fn translate_from(project: &Project, context: &Context, checkout: Option<&str>) -> Translation {
+    translate_within_limits(project, context, checkout).unwrap_or_else(|refusal| Translation {
+        revision: empty(project, context),
+        builds: Vec::new(),
+        notes: Vec::new(),
+        refusals: vec![refusal],
+        foreground: Foreground::default(),
+        folders: Vec::new(),
+    })
+}
+
+/// Returns a revision without services.
+fn empty(project: &Project, context: &Context) -> Revision {
+    Revision {
+        app: AppName::new(&project.name),
+        sequence: 0,
+        parents: Vec::new(),
+        intent: Intent::Run,
+        deployments: BTreeMap::new(),
+        jobs: BTreeMap::new(),
+        networks: BTreeMap::new(),
+        volumes: BTreeMap::new(),
+        origin: Origin {
+            host: context.host.clone(),
+            command: context.command.clone(),
+            at: context.at,
+            by: None,
+            asked: None,
+        },
+    }
+}
+
+/// Stops at the first limit that makes it unsafe to continue.
+fn translate_within_limits(
+    project: &Project,
+    context: &Context,
+    checkout: Option<&str>,
+) -> Result<Translation, Note> {
+    limits::check_counts(project)?;
     let mut notes = Notes::default();
     keys::add_notes(project, &mut notes);
     let mut builds = Vec::new();
     let mut deployments = BTreeMap::new();
     let mut project_files = ProjectFiles::new(project, context.remote, checkout);
+    limits::check_copies(project, &mut project_files)?;
     let (changed, folders) = match context.remote && !project.is_sealed {
         true => folders::convert(project, checkout, &mut project_files, &mut notes),
         false => (Cow::Borrowed(project), Vec::new()),
@@ -181,28 +221,19 @@ fn translate_from(project: &Project, context: &Context, checkout: Option<&str>) 
     networks::add_links(project, &mut deployments, &mut notes);
     ingress::add(project, &mut deployments, &mut notes);
     let revision = Revision {
-        app: AppName::new(&project.name),
-        sequence: 0,
-        parents: Vec::new(),
-        intent: Intent::Run,
         networks: networks::joined(project, &deployments, &jobs, &mut notes),
         volumes: volumes::mounted(project, &deployments, &jobs, &mut notes),
         deployments,
         jobs,
-        origin: Origin {
-            host: context.host.clone(),
-            command: context.command.clone(),
-            at: context.at,
-            by: None,
-            asked: None,
-        },
+        ..empty(project, context)
     };
+    limits::check_revision(&revision)?;
     names::add_notes(project, &revision, &mut notes);
     files::add_notes(project, &mut notes);
     addresses::check(project, &mut notes);
     let (notes, refusals) = notes.into_parts();
     let foreground = Foreground::of(project);
-    Translation { revision, builds, notes, refusals, foreground, folders }
+    Ok(Translation { revision, builds, notes, refusals, foreground, folders })
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -4,7 +4,9 @@ use super::scope::Scope;
 use super::service::{count, is_global};
 use super::{autoscale, pods, templates, volumes};
 use muster_compose::project::{BindOptions, MountType, Service, VolumeMount, parse_bytes};
-use muster_core::model::{FileSpec, Mount, MountSource, Reach, VolumeSpec, is_system_path};
+use muster_core::model::{
+    FileSpec, Mount, MountSource, Reach, VolumeSpec, is_system_path, leaves_volume,
+};
 
 /// Returns the mounts of a service without configs and secrets, and the mounted files that become part of the revision.
 pub(super) fn convert(scope: &mut Scope<'_>) -> (Vec<Mount>, Vec<FileSpec>) {
@@ -67,10 +69,15 @@ fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
                 let reason = format!("Docker sets the SELinux label of volume `{name}` itself");
                 scope.ignored("volumes.bind.selinux", reason, "");
             }
+            let subpath = options.and_then(|options| options.subpath.clone());
+            if let Some(path) = subpath.as_ref().filter(|path| leaves_volume(path)) {
+                let reason = format!("`{path}` is outside of volume `{name}`");
+                scope.refused("volumes.volume.subpath", reason, "use a relative path in it");
+            }
             Some(MountSource::Volume {
                 name: name.to_owned(),
                 nocopy: options.is_some_and(|options| options.nocopy),
-                subpath: options.and_then(|options| options.subpath.clone()),
+                subpath,
             })
         }
         (MountType::Volume, Some(name)) => {

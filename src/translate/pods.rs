@@ -7,6 +7,9 @@ use super::service::{count, is_global};
 use muster_compose::project::{Project, Service};
 use muster_core::model::{Deployment, ServiceName};
 
+/// Maximum length of a chain of services in which each shares the network of the next.
+const CHAIN_MAX: usize = 16;
+
 /// Returns the service whose network another service shares. `None` if it has its own network, or
 /// if the other one does not exist.
 pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
@@ -14,7 +17,7 @@ pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
     let mut joined = joined(project, key)?;
     // Follow a chain of services to the one that owns the network.
     while let Some(next) = self::joined(project, joined) {
-        if !passed.insert(joined) {
+        if !passed.insert(joined) || passed.len() > CHAIN_MAX {
             return None;
         }
         joined = next;
@@ -98,7 +101,13 @@ pub(super) fn align(deployments: &mut BTreeMap<ServiceName, Deployment>) {
 
 /// Refuses a mode that names an unknown container, or leads back to the service.
 pub(super) fn refuse(scope: &mut Scope<'_>, mode: &str) {
+    let chain = std::iter::successors(Some(scope.key), |key| joined(scope.project, key));
+    let is_long = chain.take(CHAIN_MAX + 1).collect::<BTreeSet<_>>().len() > CHAIN_MAX;
     let (reason, remedy) = match mode.strip_prefix("container:") {
+        _ if is_long => (
+            format!("`{mode}` leads through more than {CHAIN_MAX} services"),
+            "name the service that has the network",
+        ),
         Some(name) => (
             format!("no service has the container name `{name}`"),
             "add the container to the project as a service, and use `service:NAME`",

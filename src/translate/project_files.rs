@@ -56,6 +56,9 @@ impl ProjectFiles {
             std::iter::once(service).chain(steps)
         });
         let mounts = containers.flat_map(|container| project.mounts_of(&container));
+        // Thousands of services may mount the same file.
+        let mut seen = BTreeSet::new();
+        let mounts = mounts.filter(|one| seen.insert((source(one), is_declared_read(one))));
         let written = mounts.filter_map(|mount| {
             let source = source(&mount)?;
             let is_inside = match checkout {
@@ -69,25 +72,13 @@ impl ProjectFiles {
 
     /// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
     pub(super) fn of(&mut self, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
-        let source = source(mount)?;
-        if self.is_written(&source) {
-            return None;
-        }
-        let entries = match self.known.get(&source) {
-            Some(known) => known.clone(),
-            None => {
-                let entries = self.read(Path::new(&source));
-                self.known.insert(source, entries.clone());
-                entries
-            }
-        };
         let target = clean_path(&mount.target);
-        let file = |entry: Entry| FileSpec {
+        let file = |entry: &Entry| FileSpec {
             target: match entry.name.as_str() {
                 "" => target.clone(),
                 name => format!("{target}/{name}"),
             },
-            content: entry.content,
+            content: entry.content.clone(),
             uid: entry.uid,
             gid: entry.gid,
             mode: entry.mode,
@@ -96,7 +87,26 @@ impl ProjectFiles {
             external: None,
             mount: Some(target.clone()),
         };
-        Some(entries?.into_iter().map(file).collect())
+        Some(self.entries(mount)?.iter().map(file).collect())
+    }
+
+    /// Returns the number and the size of the files that [`Self::of`] would return.
+    pub(super) fn size_of(&mut self, mount: &VolumeMount) -> Option<(u64, u64)> {
+        let entries = self.entries(mount)?;
+        let size = |entry: &Entry| entry.content.len() + entry.name.len() + 2 * mount.target.len();
+        Some((entries.len() as u64, entries.iter().map(size).sum::<usize>() as u64))
+    }
+
+    fn entries(&mut self, mount: &VolumeMount) -> Option<&[Entry]> {
+        let source = source(mount)?;
+        if self.is_written(&source) {
+            return None;
+        }
+        if !self.known.contains_key(&source) {
+            let entries = self.read(Path::new(&source));
+            self.known.insert(source.clone(), entries);
+        }
+        self.known.get(&source)?.as_deref()
     }
 
     /// Returns true if a service may write to a path.
@@ -156,9 +166,14 @@ pub(super) fn source(mount: &VolumeMount) -> Option<String> {
     (mount.kind == MountType::Bind).then(|| source.map(clean_path))?
 }
 
+/// Returns true if the mount itself says that the service only reads it.
+fn is_declared_read(mount: &VolumeMount) -> bool {
+    mount.read_only || is_within(&clean_path(&mount.target), SCRIPTS)
+}
+
 /// Returns true if a service only reads a path that it mounts.
 fn is_read(mount: &VolumeMount, source: &str, remote: bool) -> bool {
-    if mount.read_only || is_within(&clean_path(&mount.target), SCRIPTS) {
+    if is_declared_read(mount) {
         return true;
     }
     let Some(about) = fs::metadata(source).ok().filter(Metadata::is_file) else { return false };

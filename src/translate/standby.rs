@@ -8,12 +8,11 @@ use serde_json::Value;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, parse_duration};
 use muster_core::model::StandbyRules;
+use muster_core::model::limits::STANDBY_COPIES;
 
 /// Name of the key.
 pub const KEY: &str = "x-standby";
 const REMEDY: &str = "use for example `x-standby: {copies: 1, every: 5m, failover: auto}`";
-/// Valid numbers of copies.
-const COPIES: RangeInclusive<u64> = 1..=9;
 /// Valid times between updates.
 const EVERY: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
 
@@ -39,7 +38,7 @@ fn read(value: &Value) -> Result<Option<StandbyRules>, String> {
     for (key, value) in all {
         let is_valid = match key.as_str() {
             "copies" => {
-                let copies = value.as_u64().filter(|copies| COPIES.contains(copies));
+                let copies = value.as_u64().filter(|copies| STANDBY_COPIES.contains(copies));
                 copies.map(|copies| rules.copies = copies as u32).is_some()
             }
             "every" => {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     DeviceRequest, Hooks, StandbyRules, StoredKind, StoredName, Templates, Tuning, VolumeRules,
+    clean_path,
 };
 
 /// A named volume of an app.
@@ -208,6 +209,11 @@ pub struct Mount {
     pub read_only: bool,
     /// What is mounted.
     pub source: MountSource,
+}
+
+/// Returns true if the `subpath` of a mount is absolute, or leads out of its volume.
+pub fn leaves_volume(subpath: &str) -> bool {
+    subpath.starts_with('/') || clean_path(subpath).split('/').next() == Some("..")
 }
 
 /// Source of a mount.

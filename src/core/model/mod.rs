@@ -3,6 +3,8 @@
 //! Contains plain data without parsing of YAML, waiting, or access to Docker. The serialized form is stored on disk and
 //! sent between hosts: new fields must have `#[serde(default)]`, and the meaning of a field must never change.
 
+pub mod limits;
+
 mod adoption;
 mod alert;
 mod autoscale;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::values::{Found, number, percent};
-use super::{RULES_MAX, default_rule};
+use super::{SCALE_RULES_MAX, default_rule};
 use muster_compose::project::parse_bytes;
 use muster_core::model::{Aggregate, HttpUrl, ScaleMetric, ScaleRule, ScaleTarget, ServiceName};
 
@@ -67,8 +67,9 @@ pub(super) fn rules(service: &str, all: &Map<String, Value>, found: &mut Found) 
         }
         Some(_) => found.wrong("metrics", "it is not a list", KINDS[N_SHORT].1),
     }
-    if rules.len() > RULES_MAX {
-        let reason = format!("{} metrics are more than the maximum of {RULES_MAX}", rules.len());
+    if rules.len() > SCALE_RULES_MAX {
+        let reason =
+            format!("{} metrics are more than the maximum of {SCALE_RULES_MAX}", rules.len());
         found.wrong("metrics", reason, "use fewer metrics");
     }
     if rules.is_empty() && found.problems.is_empty() {

@@ -1,0 +1,265 @@
+//! Limits for the size of an app, so that no revision makes an agent run out of memory or time. They apply to new
+//! revisions only: stored ones are never checked.
+
+mod footprint;
+
+use std::ops::RangeInclusive;
+
+pub use self::footprint::Footprint;
+use super::{Deployment, Replicas, Revision, ServiceName};
+
+/// Maximum size of an app as JSON, in which the content of files is in base64.
+pub const BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of JSON values. A parsed one takes up to 100 bytes.
+pub const VALUES_MAX: u64 = 1_000_000;
+/// Maximum number of non-empty JSON objects and arrays. A parsed one takes up to a kilobyte.
+pub const COLLECTIONS_MAX: u64 = 125_000;
+/// Maximum number of services and jobs, and of volumes.
+pub const SERVICES_MAX: u64 = 10_000;
+/// Maximum number of networks.
+pub const NETWORKS_MAX: u64 = 1_000;
+/// Maximum length of a name in bytes, as for a file. Plans repeat names for each replica.
+pub const NAME_MAX: usize = 255;
+/// Maximum number of replicas of a service; more is probably a typo.
+pub const REPLICAS_MAX: u32 = 10_000;
+/// Maximum number of replicas of all services. The coordinator plans them at once.
+pub const APP_REPLICAS_MAX: u64 = 50_000;
+/// Maximum size of the settings of all replicas and web addresses. Plans and rules repeat parts of them.
+pub const EXPANDED_MAX: u64 = 128 << 20;
+/// Maximum size of the files of all replicas. Each container gets a copy.
+pub const EXPANDED_FILES_MAX: u64 = 8 << 30;
+/// Maximum number of mounts of a container.
+pub const MOUNTS_MAX: u64 = 1_000;
+/// Maximum number of services that one reaches through `volumes_from`, directly or not.
+pub const VOLUMES_FROM_MAX: usize = 32;
+/// Maximum number of mounts of services with templates, counted for each replica.
+pub const REPLICA_MOUNTS_MAX: u64 = 50_000;
+/// Maximum number of published ports.
+pub const PORTS_MAX: u64 = 100_000;
+/// Maximum number of web addresses, counted for each host name and path.
+pub const ADDRESSES_MAX: u64 = 50_000;
+/// Maximum number of schedules of all jobs. Every plan evaluates them.
+pub const SCHEDULES_MAX: u64 = 1_000;
+/// Maximum number of autoscaling rules of a service. Each is queried every few seconds.
+pub const SCALE_RULES_MAX: usize = 16;
+/// Valid intervals of autoscaling in milliseconds. Hosts do not measure more often.
+pub const SCALE_INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
+/// Valid intervals of health checks in milliseconds.
+pub const CHECK_INTERVALS_MS: RangeInclusive<u64> = 100..=24 * 3_600_000;
+/// Valid numbers of standby copies of a volume.
+pub const STANDBY_COPIES: RangeInclusive<u64> = 1..=9;
+
+/// A limit that an app exceeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Limit {
+    #[error("an app can be at most {} MiB with its configs and secrets", BYTES_MAX >> 20)]
+    Bytes,
+    #[error("an app can have at most {VALUES_MAX} values in {COLLECTIONS_MAX} lists and mappings")]
+    Values,
+    #[error("an app can have at most {SERVICES_MAX} services and jobs")]
+    Services,
+    #[error("an app can have at most {SERVICES_MAX} volumes")]
+    Volumes,
+    #[error("an app can have at most {NETWORKS_MAX} networks")]
+    Networks,
+    #[error("the name of an app, service, network or volume can have at most {NAME_MAX} bytes")]
+    Name,
+    #[error("a service can have at most {REPLICAS_MAX} replicas")]
+    Replicas,
+    #[error("an app can have at most {APP_REPLICAS_MAX} replicas")]
+    AppReplicas,
+    #[error("the settings of all replicas can be at most {} MiB together", EXPANDED_MAX >> 20)]
+    Expanded,
+    #[error("the files of all replicas can be at most {} GiB together", EXPANDED_FILES_MAX >> 30)]
+    ExpandedFiles,
+    #[error("a container can have at most {MOUNTS_MAX} mounts")]
+    Mounts,
+    #[error("a service can use the volumes of at most {VOLUMES_FROM_MAX} others")]
+    VolumesFrom,
+    #[error("replicas with templates can have at most {REPLICA_MOUNTS_MAX} mounts together")]
+    ReplicaMounts,
+    #[error("an app can publish at most {PORTS_MAX} ports")]
+    Ports,
+    #[error("an app can have at most {ADDRESSES_MAX} web addresses")]
+    Addresses,
+    #[error("the jobs of an app can have at most {SCHEDULES_MAX} schedules")]
+    Schedules,
+    #[error("autoscaling can have at most {SCALE_RULES_MAX} rules, and an interval of 1 s to 1 h")]
+    Autoscale,
+    #[error("a health check can have an interval of 100 ms to 24 h")]
+    CheckInterval,
+    #[error("a volume can have 1 to {} standby copies", STANDBY_COPIES.end())]
+    StandbyCopies,
+}
+
+impl Limit {
+    /// Returns what the user can do about it.
+    pub fn hint(self) -> &'static str {
+        match self {
+            Self::Bytes | Self::ExpandedFiles => {
+                "put large files into an image or a volume; a file counts for each container"
+            }
+            Self::Name => "use a shorter name",
+            Self::Replicas | Self::AppReplicas | Self::Expanded | Self::ReplicaMounts => {
+                "use fewer replicas; with `x-autoscale`, its `max` counts"
+            }
+            Self::VolumesFrom => "list the volumes instead of using `volumes_from`",
+            Self::Mounts => "mount a folder instead of its files",
+            Self::Autoscale | Self::CheckInterval | Self::StandbyCopies => {
+                "use a value in that range"
+            }
+            Self::Values
+            | Self::Services
+            | Self::Volumes
+            | Self::Networks
+            | Self::Ports
+            | Self::Addresses
+            | Self::Schedules => "split the app",
+        }
+    }
+
+    /// Returns this limit as an error if `amount` is above `max`.
+    ///
+    /// # Errors
+    ///
+    /// If it is.
+    pub fn check(self, amount: u64, max: u64) -> Result<(), Self> {
+        if amount > max { Err(self) } else { Ok(()) }
+    }
+}
+
+/// Why a revision is too large.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Exceeded {
+    /// The limit.
+    pub limit: Limit,
+    /// The service or job with which it is exceeded, if the limit concerns those.
+    pub service: Option<ServiceName>,
+}
+
+/// Checks all limits, without expanding anything that is not known to be within them. Global services count once for
+/// each of `n_hosts`.
+///
+/// # Errors
+///
+/// The first limit that is exceeded.
+pub fn check(revision: &Revision, n_hosts: usize) -> Result<(), Exceeded> {
+    let of_app = |limit| Exceeded { limit, service: None };
+    check_app(revision).map_err(of_app)?;
+    let mut totals = Totals::default();
+    for (name, deployment) in revision.all_deployments() {
+        // The members of a pod have as many replicas as its leader.
+        let leader = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
+        let counts = [Some(deployment), leader].into_iter().flatten().map(|one| most(one, n_hosts));
+        let added = totals.add(deployment, counts.max().unwrap_or(1));
+        added.map_err(|limit| Exceeded { limit, service: Some(name.clone()) })?;
+    }
+    Footprint::of(revision).check().map_err(of_app)?;
+    check_filled_names(revision).map_err(of_app)
+}
+
+fn check_app(revision: &Revision) -> Result<(), Limit> {
+    let Revision { app, deployments, jobs, networks, volumes, .. } = revision;
+    Limit::Services.check((deployments.len() + jobs.len()) as u64, SERVICES_MAX)?;
+    Limit::Volumes.check(volumes.len() as u64, SERVICES_MAX)?;
+    Limit::Networks.check(networks.len() as u64, NETWORKS_MAX)?;
+    let n_schedules = jobs.values().map(|job| job.schedule.len() as u64).sum();
+    Limit::Schedules.check(n_schedules, SCHEDULES_MAX)?;
+    let names = (revision.all_deployments().map(|(name, _)| name.as_str()))
+        .chain(networks.iter().flat_map(|(key, spec)| [key.as_str(), spec.name.as_str()]))
+        .chain(volumes.iter().flat_map(|(key, spec)| [key.as_str(), spec.name.as_str()]));
+    if names.chain([app.as_str()]).any(|name| name.len() > NAME_MAX) {
+        return Err(Limit::Name);
+    }
+    let mut standbys = volumes.values().filter_map(|spec| spec.standby);
+    match standbys.all(|rules| STANDBY_COPIES.contains(&rules.copies.into())) {
+        true => Ok(()),
+        false => Err(Limit::StandbyCopies),
+    }
+}
+
+/// Returns the highest number of replicas that a deployment can reach, and at least 1.
+fn most(deployment: &Deployment, n_hosts: usize) -> u64 {
+    let scaled = deployment.autoscale.as_ref().map_or(0, |rules| rules.max);
+    match deployment.replicas {
+        Replicas::Count(count) => u64::from(count.max(scaled)).max(1),
+        Replicas::Global => (n_hosts as u64).max(1),
+    }
+}
+
+/// Sums over the deployments of an app. None can overflow, because each is checked as it grows.
+#[derive(Default)]
+struct Totals {
+    replicas: u64,
+    ports: u64,
+    addresses: u64,
+    replica_mounts: u64,
+    expanded: u64,
+    expanded_files: u64,
+}
+
+impl Totals {
+    fn add(&mut self, deployment: &Deployment, n_replicas: u64) -> Result<(), Limit> {
+        let grow = |total: &mut u64, amount: u64, limit: Limit, max: u64| {
+            *total = total.saturating_add(amount);
+            limit.check(*total, max)
+        };
+        Limit::Replicas.check(n_replicas, REPLICAS_MAX.into())?;
+        grow(&mut self.replicas, n_replicas, Limit::AppReplicas, APP_REPLICAS_MAX)?;
+        grow(&mut self.ports, deployment.ports.len() as u64, Limit::Ports, PORTS_MAX)?;
+        check_intervals(deployment)?;
+        for container in deployment.containers() {
+            Limit::Mounts.check(container.mounts.len() as u64, MOUNTS_MAX)?;
+        }
+        if deployment.container.templates.is_some() {
+            let n_mounts = n_replicas * deployment.mounts().count() as u64;
+            grow(&mut self.replica_mounts, n_mounts, Limit::ReplicaMounts, REPLICA_MOUNTS_MAX)?;
+        }
+        for route in &deployment.routes {
+            let (n_hosts, n_paths) = (route.hosts.len() as u64, route.paths.len().max(1) as u64);
+            grow(&mut self.addresses, n_hosts * n_paths, Limit::Addresses, ADDRESSES_MAX)?;
+            let bytes = n_hosts * Footprint::of(&route.paths).bytes
+                + n_paths * Footprint::of(&route.hosts).bytes;
+            grow(&mut self.expanded, bytes, Limit::Expanded, EXPANDED_MAX)?;
+        }
+        let files = deployment.containers().flat_map(|container| &container.files);
+        let files: u64 = files.map(|file| file.content.len() as u64).sum();
+        let settings = Footprint::of(deployment).bytes.saturating_sub(files);
+        grow(&mut self.expanded, n_replicas * settings, Limit::Expanded, EXPANDED_MAX)?;
+        grow(&mut self.expanded_files, n_replicas * files, Limit::ExpandedFiles, EXPANDED_FILES_MAX)
+    }
+}
+
+/// A Compose file cannot have other values, but a request to the API can.
+fn check_intervals(deployment: &Deployment) -> Result<(), Limit> {
+    let checks = deployment.checks.ready.iter().chain(&deployment.checks.live);
+    let mut intervals = checks.flat_map(|check| [check.interval_ms, check.start_interval_ms]);
+    if !intervals.all(|interval| CHECK_INTERVALS_MS.contains(&interval)) {
+        return Err(Limit::CheckInterval);
+    }
+    let is_valid = deployment.autoscale.as_ref().is_none_or(|autoscale| {
+        autoscale.rules.len() <= SCALE_RULES_MAX
+            && SCALE_INTERVALS_MS.contains(&autoscale.interval_ms)
+    });
+    if is_valid { Ok(()) } else { Err(Limit::Autoscale) }
+}
+
+/// Checks the names of the volumes of each replica, since a short template can yield a long name.
+fn check_filled_names(revision: &Revision) -> Result<(), Limit> {
+    for (_, deployment) in revision.all_deployments() {
+        let specs = deployment.volumes().into_iter().filter_map(|key| revision.volumes.get(key));
+        for spec in specs.filter(|spec| spec.name.contains("{{")) {
+            let indexes = (1..=most(deployment, 1)).filter_map(|index| u32::try_from(index).ok());
+            let mut values =
+                indexes.filter_map(|index| deployment.template_values(&revision.app, index, None));
+            if values.any(|values| values.fill(&spec.name).len() > NAME_MAX) {
+                return Err(Limit::Name);
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
