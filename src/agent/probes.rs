@@ -7,7 +7,7 @@
 mod http;
 mod tls;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,11 +46,12 @@ impl<E: Engine> Prober<E> {
 
     async fn answer(&self, probe: Probe) -> Answer {
         let Probe { id: _, container, address, ask, timeout: limit } = probe;
-        // With the host's network, the replica uses the host's address.
-        let address = IpAddr::V4(address.unwrap_or(Ipv4Addr::LOCALHOST));
-        let result = match ask {
-            Ask::Exec { command } => return self.run(&container, command, limit).await,
-            Ask::Tcp { port } => {
+        let result = match (ask, address.map(IpAddr::V4)) {
+            (Ask::Exec { command }, _) => return self.run(&container, command, limit).await,
+            (Ask::Tcp { .. } | Ask::Http { .. }, None) => {
+                Err("the container has no address".to_owned())
+            }
+            (Ask::Tcp { port }, Some(address)) => {
                 let connection = TcpStream::connect(SocketAddr::new(address, port));
                 match timeout(limit, connection).await {
                     Ok(Ok(_)) => Ok(()),
@@ -58,7 +59,7 @@ impl<E: Engine> Prober<E> {
                     Err(_) => Err(format!("port {port}: {}", late(limit))),
                 }
             }
-            Ask::Http { port, path, tls, status, headers } => {
+            (Ask::Http { port, path, tls, status, headers }, Some(address)) => {
                 let to = SocketAddr::new(address, port);
                 let get = Get { to, path, headers };
                 let asked =

@@ -342,7 +342,7 @@ impl Scene<'_> {
         let bare = bare.strip_suffix(&format!(".{}", self.app)).unwrap_or(bare);
         let has = |(name, deployment): &(&ServiceName, &crate::model::Deployment)| {
             let mut aliases = deployment.networks.values().flat_map(|network| &network.aliases);
-            name.as_str() == bare || aliases.any(|alias| alias == host)
+            [host, bare].contains(&name.as_str()) || aliases.any(|alias| alias == host)
         };
         self.revision.deployments.iter().find(has).map(|(name, _)| name)
     }

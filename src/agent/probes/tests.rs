@@ -35,7 +35,8 @@ async fn server(answer: &'static [u8]) -> u16 {
 
 fn probe(ask: Ask, millis: u64) -> Probe {
     let timeout = Duration::from_millis(millis);
-    Probe { id: ProbeId(1), container: "c".to_owned(), address: None, ask, timeout }
+    let address = Some(std::net::Ipv4Addr::LOCALHOST);
+    Probe { id: ProbeId(1), container: "c".to_owned(), address, ask, timeout }
 }
 
 fn get(port: u16) -> Ask {
@@ -160,4 +161,14 @@ async fn replicas_that_hang_over_tls_delay_no_other_check() {
     };
     let about = format!("GET /healthz on port {foreign}: ");
     assert!(said(answer).starts_with(&about));
+}
+
+#[tokio::test]
+async fn a_container_without_an_address_is_not_probed_on_the_host() {
+    let port = server(b"HTTP/1.1 200 OK\r\n\r\n").await;
+    let prober = Prober::new(Arc::new(FakeEngine::default()));
+    for ask in [get(port), Ask::Tcp { port }] {
+        let answer = prober.answer(Probe { address: None, ..probe(ask, 5_000) }).await;
+        assert_eq!(said(answer), "the container has no address");
+    }
 }

@@ -33,7 +33,7 @@ pub struct Probe {
     pub id: ProbeId,
     /// The container's id in the engine.
     pub container: String,
-    /// Address of the container; `None` if it has no network of its own.
+    /// Address of the container, which is the loopback with the host's network; `None` if it has no network.
     pub address: Option<Ipv4Addr>,
     /// The check to run.
     pub ask: Ask,

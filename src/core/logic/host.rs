@@ -736,7 +736,7 @@ impl HostMachine {
                     start: instance.restarts,
                     checks: &item.deployment.checks,
                     ports,
-                    address: self.network_of(item, container).addresses.values().next().copied(),
+                    address: self.probe_address(item, container, desired),
                     was_ready: instance.was_ready,
                 });
             }

@@ -1,6 +1,8 @@
 //! Containers that share the network of another one: they start after it, and restart whenever it was restarted,
 //! because a container gets a new network with each start.
 
+use std::net::Ipv4Addr;
+
 use super::{Desired, HostMachine};
 use crate::model::{Container, ContainerState, ReplicaId, RestartPolicy, ServiceName};
 
@@ -38,6 +40,24 @@ impl HostMachine {
     ) -> &'s Container {
         let leader = desired.deployment.joins.as_ref();
         leader.and_then(|leader| self.joined(desired, leader)).unwrap_or(own)
+    }
+
+    /// Returns the address at which a container is probed. That is the host's loopback only with the host's network.
+    pub(super) fn probe_address(
+        &self,
+        desired: &Desired<'_>,
+        own: &Container,
+        all: &[Desired<'_>],
+    ) -> Option<Ipv4Addr> {
+        let address = self.network_of(desired, own).addresses.values().next().copied();
+        address.or_else(|| {
+            let own = &desired.assignment.replica;
+            let service = desired.deployment.joins.as_ref().unwrap_or(&own.service);
+            let leader = ReplicaId { service: service.clone(), ..own.clone() };
+            let leader = all.iter().find(|one| one.assignment.replica == leader)?;
+            let mode = leader.deployment.container.network_mode.as_deref();
+            (mode == Some("host")).then_some(Ipv4Addr::LOCALHOST)
+        })
     }
 
     /// Returns true if a container refers to the network of a container that was replaced. It cannot start again, and has
