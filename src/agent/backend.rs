@@ -145,7 +145,7 @@ impl<E: Engine> Backend for Agent<E> {
     }
 
     async fn plan_host(&self, change: HostChange) -> Result<HostPlan, ApiError> {
-        self.cluster()?.core.look(move |core| hosts::host_plan(core, &change)).await?
+        self.cluster()?.core.on_snapshot(move |core| hosts::host_plan(core, &change)).await?
     }
 
     async fn change_host(

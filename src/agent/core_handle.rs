@@ -1,6 +1,8 @@
 //! Interface to the task that owns the core, [`super::driver`].
 
-use tokio::sync::{mpsc, oneshot};
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::clock::Clock;
 use crate::api::ApiError;
@@ -8,6 +10,8 @@ use crate::logic::core::{Core, Event, Now};
 
 /// Capacity of the core's queue. When it is full, senders wait.
 const QUEUE: usize = 1024;
+/// Maximum number of concurrent snapshots. Each takes a thread and the memory for a plan.
+const SNAPSHOTS_MAX: usize = 4;
 
 /// A function that reads the core.
 pub(super) type Look = Box<dyn FnOnce(&Core) + Send>;
@@ -27,6 +31,7 @@ pub(super) enum Command {
 pub(super) struct CoreHandle {
     commands: mpsc::Sender<Command>,
     clock: Clock,
+    snapshots: Arc<Semaphore>,
 }
 
 impl std::fmt::Debug for CoreHandle {
@@ -39,7 +44,7 @@ impl CoreHandle {
     /// Returns a handle, and the receiver for the task.
     pub(super) fn new(clock: Clock) -> (Self, mpsc::Receiver<Command>) {
         let (commands, inbox) = mpsc::channel(QUEUE);
-        (Self { commands, clock }, inbox)
+        (Self { commands, clock, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }, inbox)
     }
 
     /// Sends an event. Waits while the queue is full.
@@ -65,9 +70,28 @@ impl CoreHandle {
         self.commands.send(Command::Look(look)).await.map_err(|_| stopping())?;
         answer.await.map_err(|_| match self.commands.is_closed() {
             true => stopping(),
-            false => ApiError::cluster("the agent panicked while processing the request")
-                .hint("see the agent log for details"),
+            false => panicked(),
         })
+    }
+
+    /// Like [`Self::look`], but reads a copy of the core on another thread. For work whose duration depends on a request,
+    /// such as a preview: the core keeps processing events in the meantime.
+    ///
+    /// # Errors
+    ///
+    /// If the agent is stopping, or `work` panics.
+    pub(super) async fn on_snapshot<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Core) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let turn = Arc::clone(&self.snapshots).acquire_owned().await.map_err(|_| stopping())?;
+        let snapshot = self.look(Core::clone).await?;
+        // The work continues if the client disconnects, so it holds the permit.
+        let work = move || {
+            let _turn = turn;
+            work(&snapshot)
+        };
+        tokio::task::spawn_blocking(work).await.map_err(|_| panicked())
     }
 
     /// Sends an event, and returns once its records are on disk.
@@ -85,10 +109,10 @@ impl CoreHandle {
     /// Returns a handle to a core that accepts requests but never responds.
     #[cfg(test)]
     pub(super) fn stalled() -> Self {
-        let (commands, inbox) = mpsc::channel(QUEUE);
+        let (handle, inbox) = Self::new(Clock::new());
         // Dropping it would reject the request.
         std::mem::forget(inbox);
-        Self { commands, clock: Clock::new() }
+        handle
     }
 
     /// Returns the current time on this host's clocks.
@@ -100,4 +124,9 @@ impl CoreHandle {
 /// Returns the error for requests during shutdown.
 pub(super) fn stopping() -> ApiError {
     ApiError::cluster("the agent is stopping")
+}
+
+fn panicked() -> ApiError {
+    ApiError::cluster("the agent panicked while processing the request")
+        .hint("see the agent log for details")
 }

@@ -117,7 +117,8 @@ impl<E: Engine> Agent<E> {
         typed: Typed,
     ) -> Result<WithData, ApiError> {
         let asked = revision.clone();
-        let names = cluster.core.look(move |core| locate::names(&core.view(), &asked)).await?;
+        let names =
+            cluster.core.on_snapshot(move |core| locate::names(&core.view(), &asked)).await?;
         if names.is_empty() {
             return Ok(WithData { revision: revision.clone(), located: Located::default() });
         }
@@ -138,7 +139,7 @@ impl<E: Engine> Agent<E> {
             let revision = located.settle(question, opened).into();
             WithData { revision, located }
         };
-        cluster.core.look(look).await
+        cluster.core.on_snapshot(look).await
     }
 
     /// Queries all live hosts for volumes and paths. Omits hosts that do not respond in time or are too old.

@@ -2,15 +2,17 @@
 //!
 //! Reading order: what the cluster stores ([`records`]); what follows from it ([`steps`]) and how it is shown
 //! ([`view`]); which host polls ([`rounds`]), and what it does each time ([`round`]); how it runs Git ([`remote`],
-//! [`repository`]) and `muster up` ([`checkout`]).
+//! [`server`], [`repository`]) and `muster up` ([`checkout`], [`confined`]).
 
 mod checkout;
+mod confined;
 pub(super) mod local;
 mod records;
 mod remote;
 mod repository;
 mod round;
 mod rounds;
+mod server;
 mod settings;
 mod steps;
 pub(super) mod view;
@@ -36,7 +38,7 @@ use crate::api::{
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::logic::state::State;
-use crate::model::{AppName, HostId};
+use crate::model::{AppName, HostId, StoredName};
 
 /// Timeout for asking a host when it last checked its repositories. The status is useful without that.
 const ASK_CHECKS: Duration = Duration::from_secs(1);
@@ -61,11 +63,23 @@ impl<E: Engine> GitDeploys for Agent<E> {
     async fn plan_git(&self, asker: &Asker, request: GitRequest) -> Result<GitPreview, ApiError> {
         let cluster = self.cluster()?;
         let known = cluster.core.look(|core| records::all(core.state())).await?;
-        let request = settings::checked(asker, request, &known)?;
-        let repository = Repository::open(&request)?;
+        let me = asker.me(self).await?;
+        let request = settings::checked((asker, &me), request, &known)?;
+        let repository = Repository::open(&request, me.is_member()).await?;
         let (branch, commit) = repository.newest(request.branch.as_deref()).await?;
         let checkout = Checkout::new(self, &request, None);
-        let planned = checkout.run(&repository, (&branch, &commit), None).await;
+        let planned = async {
+            let subject = checkout.download(&repository, (&branch, &commit)).await?;
+            let mut app = request.app.clone();
+            if request.confined && app.is_none() {
+                // The rights of the plan depend on the name in the Compose file.
+                let named = checkout.run_job(None, None).await?.plan.app;
+                settings::check_manager(&me, &named, &known)?;
+                app = Some(named);
+            }
+            Ok::<_, ApiError>((subject, checkout.run_job(app, None).await?))
+        };
+        let planned = planned.await;
         checkout.remove().await;
         let (subject, done) = planned?;
         let known_hosts = repository.new_host_keys();
@@ -78,7 +92,8 @@ impl<E: Engine> GitDeploys for Agent<E> {
         let mut changed = Changed { what, ..Changed::default() };
         let set = async {
             let known = cluster.core.look(|core| records::all(core.state())).await?;
-            let settings = settings::checked(asker, request, &known)?;
+            let me = asker.me(self).await?;
+            let settings = settings::checked((asker, &me), request, &known)?;
             let (app, branch) = settings::complete(&settings)?;
             // This host polls first.
             repository::check_installed().await?;
@@ -86,9 +101,17 @@ impl<E: Engine> GitDeploys for Agent<E> {
             changed.old = old.map(|old| old.source.place()).unwrap_or_default();
             // The time keeps numbers rising after a source was removed and added again.
             let number = old.map_or(0, Followed::next_number).max(cluster.core.now().wall.0);
-            let source = Source { number, host: cluster.host.clone(), branch, settings };
+            let (host, by_member) = (cluster.host.clone(), me.is_member());
+            Repository::open(&settings, by_member).await?;
+            let source = Source { number, host, branch, settings, by_member };
             changed.new = source.place();
-            let name = Part::Source.of(&app);
+            let (part, other) = match source.settings.confined {
+                true => (Part::ConfinedSource, Part::Source),
+                false => (Part::Source, Part::ConfinedSource),
+            };
+            // First, so that older hosts stop deploying with their own rights.
+            self.remove_part(&cluster, other.of(&app)).await?;
+            let name = part.of(&app);
             let stored = self.write_stored(&cluster, name, Some(&source), |_| true).await?;
             self.git.wake();
             Ok(GitAccepted { request: number, stored })
@@ -101,14 +124,14 @@ impl<E: Engine> GitDeploys for Agent<E> {
     async fn remove_git(&self, asker: &Asker, app: &AppName) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let remove = async {
+            let known = cluster.core.look(|core| records::all(core.state())).await?;
+            settings::check_manager(&asker.me(self).await?, app, &known)?;
             let asked = app.clone();
             cluster.core.look(move |core| records::find(core.state(), &asked)).await??;
-            let name = Part::Source.of(app);
-            let stored = self.write_stored::<()>(&cluster, name, None, |_| true).await?;
-            for name in [Part::Requests.of(app), Part::Status.of(app)] {
-                let asked = name.clone();
-                let exists = move |state: &State| state.stored_info(&asked).is_some();
-                self.write_stored::<()>(&cluster, name, None, exists).await?;
+            let mut stored = StoredChanged { changed: false, stored: 0, alive: 0 };
+            for part in Part::ALL {
+                let removed = self.remove_part(&cluster, part.of(app)).await?;
+                stored = if stored.changed { stored } else { removed };
             }
             Ok(stored)
         };
@@ -141,6 +164,17 @@ impl<E: Engine> GitDeploys for Agent<E> {
 }
 
 impl<E: Engine> Agent<E> {
+    /// Removes a stored object, if it exists.
+    async fn remove_part(
+        &self,
+        cluster: &Cluster<E>,
+        name: StoredName,
+    ) -> Result<StoredChanged, ApiError> {
+        let asked = name.clone();
+        let exists = move |state: &State| state.stored_info(&asked).is_some();
+        self.write_stored::<()>(cluster, name, None, exists).await
+    }
+
     /// Stores a request for the polling host, and records it in the audit log. `add` gets the number of the request.
     async fn request_git(
         &self,

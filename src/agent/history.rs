@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::views::unknown_app;
 use crate::api::{ApiError, Difference, ErrorKind, RevisionView};
 use crate::logic::core::Core;
 use crate::logic::state::State;
@@ -24,7 +23,7 @@ const DIGITS: usize = 4;
 /// If the app does not exist.
 pub fn history(core: &Core, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
     let state = core.state();
-    let winner = state.winner(app).ok_or_else(|| unknown_app(state, app))?;
+    let winner = state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let plan = state.plan(app);
     let previous = previous(state, app).map(|previous| previous.id().clone());
     let view = core.view();
@@ -58,7 +57,7 @@ pub fn find<'s>(
     app: &AppName,
     which: &str,
 ) -> Result<&'s SealedRevision, ApiError> {
-    state.winner(app).ok_or_else(|| unknown_app(state, app))?;
+    state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let none = |message: String| ApiError {
         kind: ErrorKind::NotFound,
         message,

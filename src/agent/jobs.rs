@@ -10,7 +10,7 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::projects::{confine, limits};
 use super::submit::check_extras;
-use super::views::{too_old, unknown_app};
+use super::views::too_old;
 use crate::api::{
     ApiError, Asker, ErrorKind, ForgetRun, JobView, Jobs, LeftOutView, RunName, RunView,
     ScheduleView, StartRun, one_of,
@@ -179,7 +179,7 @@ impl<E: Engine> Agent<E> {
 }
 
 pub(super) fn running<'c>(state: &'c State, app: &AppName) -> Result<&'c SealedRevision, ApiError> {
-    let revision = state.winner(app).ok_or_else(|| unknown_app(state, app))?;
+    let revision = state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     match revision.intent {
         Intent::Run => Ok(revision),
         Intent::Remove | Intent::RemoveWithVolumes => {
@@ -289,7 +289,7 @@ fn has_run(core: &Core, app: &AppName, name: &ServiceName, run: u32) -> Result<(
 ///
 /// If the app does not exist.
 fn jobs(core: &Core, app: &AppName) -> Result<Vec<JobView>, ApiError> {
-    let revision = core.state().winner(app).ok_or_else(|| unknown_app(core.state(), app))?;
+    let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let view = core.view();
     let plan = core.state().plan(app);
     let of = |name: &ServiceName| plan.and_then(|plan| plan.runs.get(name));

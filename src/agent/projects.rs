@@ -1,17 +1,20 @@
 //! Stores the roles and limits of projects. `limits` checks changes against the limits, `volumes` measures volumes, and
-//! `confine`, with `escapes` and `claims`, keeps members inside their project.
+//! `confine`, with `escapes`, `locks` and `claims`, keeps members inside their project.
 
 mod claims;
 pub(super) mod confine;
 mod entries;
 mod escapes;
 pub(super) mod limits;
+mod locks;
+pub(super) mod loopback;
 pub(super) mod volumes;
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 
+pub(super) use self::entries::source_name;
 use self::entries::{entries, roles_of};
 use super::audit::Changed;
 use super::cluster::Cluster;

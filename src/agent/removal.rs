@@ -30,7 +30,7 @@ impl<E: Engine> Agent<E> {
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
-        let looked = cluster.core.look(move |core| look(core, &host)).await?;
+        let looked = cluster.core.on_snapshot(move |core| look(core, &host)).await?;
         let (mut removal, volumes) = looked?;
         if !force {
             refuse(&removal, &volumes)?;

@@ -20,6 +20,7 @@ use crate::docker::Engine;
 use crate::logic::Delta;
 use crate::logic::core::{Core, Event};
 use crate::logic::state::State;
+use crate::model::limits::{BYTES_MAX, Limit};
 use crate::model::{
     AppName, FileSpec, Intent, Revision, SealedRevision, StoredChange, StoredInfo, StoredKind,
     StoredName, WallSeconds,
@@ -109,10 +110,11 @@ impl<E: Engine> Agent<E> {
         }
         let mut filled = opened(&revision)?;
         let fill = move |core: &Core| {
+            check_fill(core.state(), &filled)?;
             let missing = fill(core.state(), &mut filled);
-            (SealedRevision::new(filled), missing)
+            Ok((SealedRevision::new(filled), missing))
         };
-        cluster.core.look(fill).await
+        cluster.core.on_snapshot(fill).await?
     }
 }
 
@@ -263,6 +265,15 @@ fn files(revision: &Revision) -> impl Iterator<Item = (StoredName, &FileSpec)> {
 
 fn lacks_content(file: &FileSpec) -> bool {
     file.external.is_some() && file.content.is_empty()
+}
+
+/// Checks the size of the missing contents before they are copied, since a revision can name one thousands of times.
+fn check_fill(state: &State, revision: &Revision) -> Result<(), ApiError> {
+    let missing = files(revision).filter(|(_, file)| lacks_content(file));
+    let sizes = missing.filter_map(|(name, _)| Some(state.stored_info(&name)?.size));
+    // In whole blocks, so that a refusal does not reveal the length of a password.
+    let bytes = sizes.map(|size| size.next_multiple_of(3 * 1024) / 3 * 4).sum();
+    Ok(Limit::Bytes.check(bytes, BYTES_MAX)?)
 }
 
 /// Adds the missing contents. Returns why some are still missing.

@@ -33,7 +33,9 @@ use crate::api::{
 use crate::docker::Engine;
 use crate::logic::Delta;
 use crate::logic::core::{Core, Event};
-use crate::model::{Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds};
+use crate::model::{
+    Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds, limits,
+};
 use crate::swarm::By;
 
 /// Total timeout of a submit. A dead coordinator is detected much earlier.
@@ -44,6 +46,8 @@ const SUBMIT_TRY: Duration = Duration::from_secs(8);
 const SUBMIT_PAUSE: Duration = Duration::from_millis(250);
 /// Number of hosts that must have a revision on disk before `up` succeeds, if enough are alive.
 const COPIES: u32 = 2;
+/// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
+const COMMAND_MAX: usize = 64 * 1024;
 
 impl<E: Engine> Agent<E> {
     /// Sends a user's submit to the app's coordinator, unless it is rejected.
@@ -55,16 +59,24 @@ impl<E: Engine> Agent<E> {
     ) -> Result<Submitted, ApiError> {
         request.by = asker.name();
         request.asked = Some(cluster.host.clone());
+        if request.command.len() > COMMAND_MAX {
+            return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
+        }
         if asker.member().is_some() {
             asker.me(self).await?.require_submit(&request.revision)?;
             // What a member may keep depends on the revision that is replaced, so it must not change in between.
             let current = self.current_id(cluster, &request.revision).await?;
+            if current.is_none() && request.revision.intent != Intent::Run {
+                // A coordinator with an older version would suggest the names of other apps.
+                return Err(ApiError::unknown_app(&request.revision.app));
+            }
             request.expected = request.expected.or(current);
         }
         // Other hosts fetch images from here that were just built or loaded.
         cluster.observer.refresh().await;
         let revision = self.with_digests(cluster, request.revision).await?;
         let (filled, missing) = self.with_stored(cluster, revision).await?;
+        check_size(cluster, &filled).await?;
         let outside = self.outside(cluster, asker, &filled, request.expected.clone()).await?;
         if let Some(refusal) = outside.into_iter().next() {
             return Err(forbidden(refusal.message).hint_if(refusal.hint));
@@ -113,9 +125,12 @@ impl<E: Engine> Agent<E> {
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
-        asker.me(self).await?.require(&revision.app, ProjectRole::Viewer)?;
+        let me = asker.me(self).await?;
+        me.require(&revision.app, ProjectRole::Viewer)?;
         let revision = self.with_digests(cluster, revision).await?;
         let (revision, missing) = self.with_stored(cluster, revision).await?;
+        // A refusal must not tell a viewer how long the secrets are.
+        check_size(cluster, &me.redact(revision.clone())).await?;
         let from = self.current_id(cluster, &revision).await?;
         let refusals = self.outside(cluster, asker, &revision, from.clone()).await?;
         if !refusals.is_empty() {
@@ -138,7 +153,7 @@ impl<E: Engine> Agent<E> {
             preview.notes.extend(standby::advice(&core.view(), &found.revision, wall));
             Ok(PlanPreview { refusals, ..preview })
         };
-        cluster.core.look(shown).await?
+        cluster.core.on_snapshot(shown).await?
     }
 
     /// Returns the id of the revision that `asked` would replace.
@@ -164,7 +179,8 @@ impl<E: Engine> Agent<E> {
         }
         // Fails for settings of a newer version, which this one cannot check.
         let asked = opened(asked)?;
-        cluster.core.look(move |core| confine::refused(core.state(), &asked, from.as_ref())).await
+        let refused = move |core: &Core| confine::refused(core.state(), &asked, from.as_ref());
+        cluster.core.on_snapshot(refused).await
     }
 
     async fn submit_to_coordinator(
@@ -198,6 +214,8 @@ impl<E: Engine> Agent<E> {
         by: &By,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
+        // The other host may have a version without limits.
+        check_size(cluster, &request.revision).await?;
         if !request.located {
             // An older version always means the files on the host that it names.
             let host = request.revision.origin.host.clone();
@@ -295,7 +313,7 @@ impl<E: Engine> Agent<E> {
         let (limits, ports, fixed, images) = tokio::try_join!(
             self.limits_refused(cluster, revision),
             self.ports_refused(cluster, revision),
-            cluster.core.look(move |core| {
+            cluster.core.on_snapshot(move |core| {
                 let old = templates::refused(&core.view(), &asked);
                 fixed::refused(core, &asked).into_iter().chain(old).collect::<Vec<_>>()
             }),
@@ -303,6 +321,13 @@ impl<E: Engine> Agent<E> {
         )?;
         Ok([limits, ports, fixed, images].concat())
     }
+}
+
+/// Checks a revision against the limits for all apps. Nothing may plan it before that.
+async fn check_size<E>(cluster: &Cluster<E>, revision: &SealedRevision) -> Result<(), ApiError> {
+    let revision = revision.clone();
+    let check = move |core: &Core| limits::check(&revision, core.state().hosts().count());
+    Ok(cluster.core.on_snapshot(check).await??)
 }
 
 /// Returns the revision for a request, and whether anything changes.

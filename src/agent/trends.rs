@@ -17,7 +17,6 @@ use super::ask::ASK;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Answer, Request};
-use super::views::unknown_app;
 use crate::api::{ApiError, Series, Trends, TrendsView};
 use crate::docker::Engine;
 use crate::logic::core::Core;
@@ -67,7 +66,7 @@ impl<E: Engine> Agent<E> {
 }
 
 fn services(core: &Core, app: &AppName) -> Result<Vec<String>, ApiError> {
-    let revision = core.state().winner(app).ok_or_else(|| unknown_app(core.state(), app))?;
+    let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     Ok(revision.deployments.keys().map(ToString::to_string).collect())
 }
 

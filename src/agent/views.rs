@@ -18,9 +18,7 @@ use self::rollouts::{rollout, targets_now};
 pub use self::scalings::autoscale;
 use self::scalings::scaling;
 use self::standbys::tell_of_copies;
-use crate::api::{
-    ApiError, AppDetail, AppSummary, ErrorKind, ReplicaView, ServiceView, did_you_mean,
-};
+use crate::api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
 use crate::logic::core::Core;
 use crate::logic::drain::{Fate, leavers};
 use crate::logic::host_autoscaler;
@@ -59,7 +57,7 @@ fn tell_of_new_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
 
 /// Returns an app.
 pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, ApiError> {
-    let revision = core.state().winner(app).ok_or_else(|| unknown_app(core.state(), app))?;
+    let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let view = core.view();
     let plan = view.plans.get(app).copied();
     let replicas = replicas(&view, revision, plan, wall);
@@ -147,7 +145,7 @@ fn tell_of_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
 ///
 /// If the app does not exist.
 pub fn revision(state: &State, app: &AppName) -> Result<SealedRevision, ApiError> {
-    state.winner(app).cloned().ok_or_else(|| unknown_app(state, app))
+    state.winner(app).cloned().ok_or_else(|| ApiError::unknown_app(app))
 }
 
 /// The error for a request that a host of an older version would ignore.
@@ -157,15 +155,9 @@ pub(super) fn too_old(host: &str) -> ApiError {
 }
 
 /// Returns the error for an unknown app.
-pub fn unknown_app(state: &State, app: &AppName) -> ApiError {
-    let otherwise = "run `muster ls` to see all apps, or `muster up` to start one";
-    let runs = |app: &&AppName| state.winner(app).is_some_and(|one| one.intent == Intent::Run);
-    let known = state.apps().filter(runs).map(AppName::as_str);
-    ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("no app `{app}` in this cluster"),
-        hint: Some(did_you_mean(app.as_str(), known, otherwise)),
-    }
+#[deprecated = "use `ApiError::unknown_app`"]
+pub fn unknown_app(_: &State, app: &AppName) -> ApiError {
+    ApiError::unknown_app(app)
 }
 
 fn summary(

@@ -9,8 +9,8 @@ use axum::routing::MethodRouter;
 
 use super::permissions::{Me, forbidden, read_only};
 use super::shared::Shared;
-use super::{ApiError, Backend, ErrorKind};
-use crate::model::{AppName, ProjectRole, Role};
+use super::{ApiError, Backend, ErrorKind, did_you_mean};
+use crate::model::{AppName, Intent, ProjectRole, Role};
 use crate::swarm::{By, Caller};
 
 /// The client of a request.
@@ -99,6 +99,8 @@ pub enum Access {
     Any,
     /// Like `Change`, and members. The handler uses [`Me`] to check the app that the request names.
     ChangeNamed,
+    /// Like `Change`, and admins of any project. The backend checks the app that the request names.
+    ManageNamed,
     /// A certificate with any role: the request concerns the operator itself.
     Own,
     /// The socket: the request concerns this host itself.
@@ -123,9 +125,12 @@ impl Access {
             (Self::Here, _) => asker.require_local(),
             (Self::Any | Self::Own, _)
             | (Self::Look, Role::Viewer | Role::Operator)
-            | (Self::Change, Role::Operator)
+            | (Self::Change | Self::ManageNamed, Role::Operator)
             | (Self::ChangeNamed, Role::Member | Role::Operator) => Ok(()),
-            (Self::Change | Self::ChangeNamed, Role::Viewer) => Err(read_only(&me.name)),
+            (Self::Change | Self::ChangeNamed | Self::ManageNamed, Role::Viewer) => {
+                Err(read_only(&me.name))
+            }
+            (Self::ManageNamed, Role::Member) => me.require_admin(),
             (Self::Look | Self::Change, Role::Member) => Err(forbidden(format!(
                 "permission denied: `{}` has the role `member`, and this request concerns the \
                  whole cluster",
@@ -188,20 +193,37 @@ async fn guarded(State(guard): State<Guard>, mut request: Request, next: Next) -
         shared.backend.note_refused(&asker, what, &error).await;
         return error.into_response();
     }
-    let is_member = me.is_member();
-    request.extensions_mut().insert(me);
+    request.extensions_mut().insert(me.clone());
     let response = next.run(request).await;
-    let error = response.extensions().get::<ApiError>().filter(|_| is_member).cloned();
-    let Some(error) = error else { return response };
-    // Only the handler can check an app that is named in the body.
-    if error.kind == ErrorKind::Forbidden {
-        shared.backend.note_refused(&asker, what, &error).await;
+    let Some(error) = response.extensions().get::<ApiError>().cloned() else { return response };
+    match (error.kind, app) {
+        // Only the handler can check an app that is named in the body.
+        (ErrorKind::Forbidden, _) if me.is_member() => {
+            shared.backend.note_refused(&asker, what, &error).await;
+            response
+        }
+        (ErrorKind::NotFound, Some(app)) => {
+            with_similar_app(error, &app, &me, &*shared.backend).await.into_response()
+        }
+        _ => response,
     }
-    // The usual hint suggests similar names of other apps.
-    if error.kind == ErrorKind::NotFound && error.message.starts_with("no app ") {
-        return error.hint("run `muster up` to start it").into_response();
+}
+
+/// Suggests a similar name if the error is [`ApiError::unknown_app`]. Backends never name other apps themselves, because
+/// only this layer knows which ones the client may see.
+pub(super) async fn with_similar_app(
+    error: ApiError,
+    app: &AppName,
+    me: &Me,
+    backend: &dyn Backend,
+) -> ApiError {
+    if error != ApiError::unknown_app(app) {
+        return error;
     }
-    response
+    let apps = backend.apps().await.unwrap_or_default();
+    let known = apps.iter().filter(|one| one.intent == Intent::Run && me.sees(&one.app));
+    let otherwise = error.hint.clone().unwrap_or_default();
+    error.hint(did_you_mean(app.as_str(), known.map(|one| one.app.as_str()), &otherwise))
 }
 
 #[cfg(test)]

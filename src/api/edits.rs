@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{ApiError, one_of};
+use crate::model::limits::{Limit, REPLICAS_MAX};
 use crate::model::{
     AskedReplicas, Autoscale, ContainerAction, ContainerRequest, Intent, Origin, Replicas,
     Revision, SealedRevision, ServiceName, WallSeconds,
 };
-
-/// Maximum number of replicas of a service; more is probably a typo.
-const REPLICAS_MAX: u32 = 10_000;
 
 /// Returns an editable copy of a revision.
 ///
@@ -106,7 +104,7 @@ pub fn start_all(revision: &mut Revision) {
 /// If no service can have this many replicas.
 pub fn check_count(count: u32) -> Result<(), ApiError> {
     if count > REPLICAS_MAX {
-        return Err(ApiError::user(format!("a service can have at most {REPLICAS_MAX} replicas")));
+        return Err(ApiError::user(Limit::Replicas.to_string()));
     }
     Ok(())
 }

@@ -55,6 +55,10 @@ pub struct GitRequest {
     /// Whether each commit waits for approval.
     #[serde(default)]
     pub approve: bool,
+    /// Whether commits are deployed with the rights of a member, and can read no files of the hosts. Older agents ignore
+    /// this field, so set it by using the routes below `/v1/git/confined`.
+    #[serde(default)]
+    pub confined: bool,
     /// `None` uses the stored credential for the same URL, if there is one.
     #[serde(default)]
     pub credential: Option<GitCredential>,
@@ -171,6 +175,9 @@ pub struct GitView {
     pub every_seconds: u64,
     /// Whether each commit waits for approval.
     pub approve: bool,
+    /// Whether commits are deployed with the rights of a member.
+    #[serde(default)]
+    pub confined: bool,
     /// Summary of the other fields.
     pub state: GitState,
     /// The commit that was last deployed and not rolled back.
@@ -235,8 +242,11 @@ pub fn short_commit(commit: &str) -> &str {
 pub(crate) struct CheckoutJob {
     /// Folder with the files of the commit.
     pub(crate) root: PathBuf,
+    /// For a confined source, the folder that becomes the root of the file system before anything is read. `root` and
+    /// the socket are paths in it.
+    pub(crate) jail: Option<PathBuf>,
     pub(crate) project: GitProject,
-    /// `None` uses the name of the Compose project.
+    /// `None` uses the name of the Compose project. In a jail, the result then only has that name.
     pub(crate) app: Option<AppName>,
     /// The command for the app's history; `None` only plans.
     pub(crate) command: Option<String>,

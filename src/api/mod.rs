@@ -27,6 +27,7 @@ mod copies;
 mod dashboard;
 mod follow;
 mod git_deploys;
+mod limits;
 mod log_sinks;
 mod networks;
 mod operate;
@@ -41,6 +42,7 @@ mod trends;
 mod types;
 mod unknown;
 
+pub use crate::model::Liveness;
 pub use access::{Access, Asker};
 pub use actions::*;
 pub use alerts::*;
@@ -62,8 +64,6 @@ pub use trends::*;
 pub use tunnel::ForwardRequest;
 pub use types::*;
 pub use unknown::*;
-
-pub use crate::model::Liveness;
 
 use async_trait::async_trait;
 use bytes::Bytes;

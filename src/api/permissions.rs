@@ -90,6 +90,16 @@ impl Me {
         ))
         .hint("ask an operator or an admin of the project for the role `deployer`"))
     }
+
+    /// Checks that a member is an admin of some project.
+    pub(super) fn require_admin(&self) -> Result<(), ApiError> {
+        if self.projects.values().any(|role| *role == ProjectRole::Admin) {
+            return Ok(());
+        }
+        let name = &self.name;
+        Err(forbidden(format!("permission denied: `{name}` is not an admin of any project"))
+            .hint("ask an operator or an admin of the project"))
+    }
 }
 
 /// Returns the error for a viewer of the cluster who requests a change.

@@ -8,6 +8,7 @@ mod compose;
 mod consoles;
 mod dashboard;
 mod git_deploys;
+mod history;
 mod images;
 mod members;
 mod openapi;
@@ -108,13 +109,13 @@ pub(super) fn routes() -> Vec<Route> {
         change("/v1/nodes/remove", post(remove_node)),
         look("/v1/audit", get(audit)),
         any("/v1/apps", get(members::apps)),
-        look_app("/v1/apps/{app}", get(app)),
-        look_app("/v1/apps/{app}/revision", get(revision)),
+        look_app("/v1/apps/{app}", get(history::app)),
+        look_app("/v1/apps/{app}/revision", get(history::revision)),
         look_app("/v1/apps/{app}/stats", get(stats)),
         look_app("/v1/apps/{app}/autoscale", get(autoscale)),
-        look_app("/v1/apps/{app}/history", get(history)),
-        look_app("/v1/apps/{app}/revisions/{which}", get(revision_at)),
-        look_app("/v1/apps/{app}/diff/{from}/{to}", get(diff)),
+        look_app("/v1/apps/{app}/history", get(history::all)),
+        look_app("/v1/apps/{app}/revisions/{which}", get(history::revision_at)),
+        look_app("/v1/apps/{app}/diff/{from}/{to}", get(history::diff)),
         look_app("/v1/apps/{app}/jobs", get(jobs)),
         change_named("/v1/runs/start", post(members::start_run)),
         change_named("/v1/runs/forget", post(members::forget_run)),
@@ -274,10 +275,6 @@ async fn remove_node(State(shared): Shared_, Extension(asker): Asker_, body: Bod
     with_body(body, async |request| shared.backend.remove_node(&asker, request).await).await
 }
 
-async fn app(State(shared): Shared_, Path(app): Path<String>) -> Response {
-    json(shared.backend.app(&AppName::new(app)).await)
-}
-
 async fn stats(State(shared): Shared_, Path(app): Path<String>) -> Response {
     json(shared.backend.stats(&AppName::new(app)).await)
 }
@@ -294,31 +291,6 @@ pub(super) async fn metrics(backend: &dyn Backend) -> Response {
     }
 }
 
-async fn revision(State(shared): Shared_, Extension(me): Me_, Path(app): Path<String>) -> Response {
-    let revision = shared.backend.revision(&AppName::new(app)).await;
-    json(revision.map(|revision| secrets::shown_to(&me, revision)))
-}
-
-async fn history(State(shared): Shared_, Path(app): Path<String>) -> Response {
-    json(shared.backend.history(&AppName::new(app)).await)
-}
-
-async fn revision_at(
-    State(shared): Shared_,
-    Extension(me): Me_,
-    Path((app, which)): Path<(String, String)>,
-) -> Response {
-    let revision = shared.backend.revision_at(&AppName::new(app), &which).await;
-    json(revision.map(|revision| secrets::shown_to(&me, revision)))
-}
-
-async fn diff(
-    State(shared): Shared_,
-    Path((app, from, to)): Path<(String, String, String)>,
-) -> Response {
-    json(shared.backend.diff(&AppName::new(app), &from, &to).await)
-}
-
 async fn jobs(State(shared): Shared_, Path(app): Path<String>) -> Response {
     json(shared.backend.jobs(&AppName::new(app)).await)
 }
@@ -330,10 +302,14 @@ struct AuditQuery {
 
 async fn audit(
     State(shared): Shared_,
+    Extension(me): Me_,
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Response {
     match query {
-        Ok(Query(query)) => json(shared.backend.audit(query.limit).await),
+        Ok(Query(query)) => json(shared.backend.audit(query.limit).await.map(|mut log| {
+            secrets::audit(&me, &mut log);
+            log
+        })),
         Err(_) => ApiError::user("the query parameter `limit` is missing").into_response(),
     }
 }

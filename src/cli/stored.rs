@@ -139,7 +139,8 @@ fn row(one: &StoredView) -> Vec<String> {
     let apps: Vec<&str> = apps.iter().map(AppName::as_str).collect();
     vec![
         name.name.clone(),
-        show::bytes(*size),
+        // Viewers do not get the size of a secret.
+        if *size == 0 { "-".to_owned() } else { show::bytes(*size) },
         show::or_dash(&apps.join(", ")),
         show::time(*updated),
         show::time(*created),

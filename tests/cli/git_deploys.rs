@@ -14,16 +14,16 @@ use crate::people::{Host, laptop, refused, well};
 use crate::receivers::Receiver;
 
 /// A repository named `shop` with the branch `main`.
-struct Repository(Sandbox);
+pub(crate) struct Repository(Sandbox);
 
 impl Repository {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let repository = Self(Sandbox::new());
         repository.git("init --initial-branch=main");
         repository
     }
 
-    fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         self.0.project().display().to_string()
     }
 
@@ -37,7 +37,7 @@ impl Repository {
     }
 
     /// Commits a file, and returns the id.
-    fn commit(&self, path: &str, text: &str) -> String {
+    pub(crate) fn commit(&self, path: &str, text: &str) -> String {
         self.0.write(path, text);
         self.git("add --all");
         self.git("commit --message=Change");
@@ -46,8 +46,8 @@ impl Repository {
     }
 
     /// Serves the files of the repository over HTTP to clients with a token. Returns the URL.
-    fn serve(&self, token: &str) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    pub(crate) fn serve(&self, address: &str, token: &str) -> String {
+        let listener = TcpListener::bind((address, 0)).unwrap();
         let url = format!("http://{}/shop.git", listener.local_addr().unwrap());
         let login =
             format!("Authorization: Basic {}", BASE64.encode(format!("git:{token}").as_bytes()));
@@ -74,7 +74,7 @@ impl Repository {
 }
 
 /// Returns a Compose file whose replica is ready quickly.
-fn web(image: &str, more: &str) -> String {
+pub(crate) fn web(image: &str, more: &str) -> String {
     format!(
         "services:\n  web:\n    image: {image}\n    deploy: {{update_config: {{monitor: 100ms, \
          failure_action: rollback}}}}\n    {more}\n"
@@ -96,7 +96,7 @@ fn output(host: &Host, words: &str) -> String {
     String::from_utf8(host.sandbox.command(words).output().unwrap().stdout).unwrap()
 }
 
-fn status(host: &Host) -> GitView {
+pub(crate) fn status(host: &Host) -> GitView {
     serde_json::from_str(&output(host, "deploy status shop --json")).unwrap()
 }
 
@@ -269,7 +269,7 @@ fn a_token_opens_a_private_repository_and_is_never_shown() {
     inside("git_deploys::a_token_opens_a_private_repository_and_is_never_shown", || {
         let (host, repository) = (cluster(), Repository::new());
         let commit = repository.commit("compose.yaml", &version(1));
-        let add = format!("deploy git {}", repository.serve("hidden"));
+        let add = format!("deploy git {}", repository.serve("127.0.0.1", "hidden"));
         let with_token = |token: &str| {
             let mut command = host.sandbox.command(&format!("{add} --token-stdin"));
             let mut child = command.stdin(Stdio::piped()).spawn().unwrap();

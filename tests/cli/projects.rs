@@ -18,7 +18,7 @@ fn cluster() -> Host {
 }
 
 /// Returns the machine of a new member with a role in `shop`.
-fn member(host: &Host, name: &str, role: &str) -> Sandbox {
+pub(crate) fn member(host: &Host, name: &str, role: &str) -> Sandbox {
     let token = host.token(&format!("operator create {name} --role member"));
     let mut laptop = laptop();
     well(&laptop.run(&format!("context add lab {token}")));
@@ -38,6 +38,12 @@ fn a_deployer_works_in_one_project_and_sees_no_other() {
         let anna = member(&host, "anna", "deployer");
         let missing = anna.run("ps");
         assert!(!missing.stderr.contains("blog"), "{}", missing.stderr);
+        well(&host.run("project grant blog2 anna viewer"));
+        for command in ["-p blog2 ps", "-p blog2 logs"] {
+            assert!(!anna.run(command).stderr.contains("`blog`"), "{command}");
+            assert!(host.run(command).stderr.contains("`blog`"), "{command}");
+        }
+        well(&host.run("project revoke blog2 anna"));
         well(&anna.run("up"));
         check(&anna.run("ls -q"), 0, "shop\n", "");
         check(&anna.run("project ls -q"), 0, "shop\n", "");
@@ -81,6 +87,14 @@ fn it_cannot_leave_the_project(host: &Host, anna: &Sandbox) {
     well(&host.run("-f root.yaml up -d"));
     well(&anna.run("scale -d web=2"));
     refused(&anna.run("exec web cat"), 1, "may not enter service `web`");
+    for command in ["restart -d", "stop", "start", "-f root.yaml up -d"] {
+        well(&anna.run(command));
+    }
+    anna.write("open.yaml", &web("privileged: true, ports: ['8099:80']"));
+    refused(&anna.run("-f open.yaml up"), 1, "may not change service `web`");
+    let mount = "volumes: [{type: volume, source: a, target: /a, volume: {subpath: ../..}}]";
+    anna.write("up.yaml", &(web(mount) + "volumes: {a: }"));
+    refused(&anna.run("-f up.yaml up"), 1, "`../..` is outside of volume `a`");
 }
 
 #[test]

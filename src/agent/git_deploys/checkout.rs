@@ -7,11 +7,13 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::confined;
 use super::remote::folder_name;
 use super::repository::{Repository, with_clean_environment};
 use crate::agent::handle::Agent;
 use crate::agent::programs;
 use crate::api::{ApiError, CheckoutDone, CheckoutJob, GitRequest};
+use crate::docker::Engine;
 use crate::model::AppName;
 
 /// Timeout for planning a commit.
@@ -22,6 +24,10 @@ const APPLY: Duration = Duration::from_secs(60 * 60);
 const NOTES_MAX: usize = 12;
 /// Maximum length of a note in characters.
 const NOTE_MAX: usize = 400;
+/// Folder in a jail that contains the repository.
+const JAIL_FILES: &str = "checkout";
+/// The socket in a jail. The path of a socket can only have 107 bytes.
+const JAIL_SOCKET: &str = "api";
 
 /// Returns the folder that contains all checkouts.
 pub(super) fn folder(data_dir: &Path) -> PathBuf {
@@ -30,23 +36,21 @@ pub(super) fn folder(data_dir: &Path) -> PathBuf {
 }
 
 /// A temporary folder for the commits of a repository.
-pub(super) struct Checkout<'a> {
+pub(super) struct Checkout<'a, E> {
     folder: PathBuf,
-    program: &'a Path,
-    socket: &'a Path,
+    agent: &'a Agent<E>,
     settings: &'a GitRequest,
 }
 
-impl<'a> Checkout<'a> {
+impl<'a, E: Engine> Checkout<'a, E> {
     /// Uses the folder of `app`, or one of its own. Creates nothing yet.
-    pub(super) fn new<E>(
+    pub(super) fn new(
         agent: &'a Agent<E>,
         settings: &'a GitRequest,
         app: Option<&AppName>,
     ) -> Self {
         let name = app.map_or_else(|| agent.git.plan_folder(), AppName::to_string);
-        let folder = folder(&agent.config.data_dir).join(name);
-        Self { folder, program: &agent.git.program, socket: &agent.config.socket, settings }
+        Self { folder: folder(&agent.config.data_dir).join(name), agent, settings }
     }
 
     /// Plans a commit of a branch, and applies it if there is a `command` for the history. Also returns its subject.
@@ -57,24 +61,65 @@ impl<'a> Checkout<'a> {
     pub(super) async fn run(
         &self,
         repository: &Repository<'_>,
-        (branch, commit): (&str, &str),
+        commit: (&str, &str),
         command: Option<String>,
     ) -> Result<(String, CheckoutDone), ApiError> {
+        let subject = self.download(repository, commit).await?;
+        Ok((subject, self.run_job(self.settings.app.clone(), command).await?))
+    }
+
+    /// Returns the path of the repository's files below the folder. In a jail, a repository named `bin` or `etc` must not
+    /// become a folder in which programs are searched or configured.
+    fn inner_root(&self) -> PathBuf {
+        Path::new(if self.settings.confined { JAIL_FILES } else { "" })
+            .join(folder_name(&self.settings.url))
+    }
+
+    /// Downloads a commit of a branch, and returns its subject.
+    pub(super) async fn download(
+        &self,
+        repository: &Repository<'_>,
+        (branch, commit): (&str, &str),
+    ) -> Result<String, ApiError> {
         self.remove().await;
-        let root = self.folder.join(folder_name(&self.settings.url));
+        let root = self.folder.join(self.inner_root());
         on_disk(&root, |root| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
             .await?;
         let subject = repository.download(branch, commit, &root).await?;
         on_disk(&root, normalise).await?;
-        let (project, app) = (self.settings.project.clone(), self.settings.app.clone());
-        Ok((subject, self.run_job(&CheckoutJob { root, project, app, command }).await?))
+        Ok(subject)
     }
 
-    async fn run_job(&self, job: &CheckoutJob) -> Result<CheckoutDone, ApiError> {
+    /// Plans or applies the downloaded commit.
+    pub(super) async fn run_job(
+        &self,
+        app: Option<AppName>,
+        command: Option<String>,
+    ) -> Result<CheckoutDone, ApiError> {
+        let (root, project) = (self.folder.join(self.inner_root()), self.settings.project.clone());
+        let job = CheckoutJob { root, jail: None, project, app, command };
+        if !self.settings.confined {
+            return self.run_program(&job, &self.agent.config.socket).await;
+        }
+        let (top, jail) = (Path::new("/"), Some(self.folder.clone()));
+        let job = CheckoutJob { root: top.join(self.inner_root()), jail, ..job };
+        let (inside, outside) = (top.join(JAIL_SOCKET), self.folder.join(JAIL_SOCKET));
+        let run = self.run_program(&job, &inside);
+        confined::with_socket(self.agent, &outside, job.app.as_ref(), run).await
+    }
+
+    async fn run_program(
+        &self,
+        job: &CheckoutJob,
+        socket: &Path,
+    ) -> Result<CheckoutDone, ApiError> {
         let input = serde_json::to_string(job)
             .map_err(|error| ApiError::user(format!("cannot use the data folder: {error}")))?;
-        let mut command = with_clean_environment(self.program);
-        command.arg0("muster").arg("--socket").arg(self.socket).args(["deploy", "checkout"]);
+        let mut command = with_clean_environment(&self.agent.git.program);
+        command.arg0("muster").arg("--socket").arg(socket).args(["deploy", "checkout"]);
+        if job.jail.is_some() {
+            command.env_clear().env("HOME", "/nonexistent").env("TMPDIR", "/");
+        }
         let limit = if job.command.is_some() { APPLY } else { PLAN };
         let ended = programs::run(command, "muster up", &input, limit).await;
         let ended = ended.map_err(ApiError::cluster)?;
@@ -104,7 +149,7 @@ impl<'a> Checkout<'a> {
     }
 }
 
-impl Drop for Checkout<'_> {
+impl<E> Drop for Checkout<'_, E> {
     /// Deletes the files of a checkout that was cancelled. Otherwise, there are none left.
     fn drop(&mut self) {
         // What remains is deleted before the next checkout, or when the agent starts.

@@ -1,6 +1,8 @@
 //! What the cluster stores about an app that follows a branch. Operators, deployers and the polling host each write an
 //! object of their own, so that none of them overwrites a concurrent change of the others.
 
+use std::collections::BTreeSet;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -9,19 +11,28 @@ use crate::api::{ApiError, ErrorKind, GitPlan, GitRequest};
 use crate::logic::state::State;
 use crate::model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
+/// Suffix of [`Part::ConfinedSource`], no longer than the others.
+const CONFINED: &str = ".jail";
+
 /// One of the stored objects of an app.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Part {
     Source,
+    /// Instead of `Source`. Older versions do not look for it, so they cannot run it with their own rights.
+    ConfinedSource,
     Requests,
     Status,
 }
 
 impl Part {
+    pub(super) const ALL: [Self; 4] =
+        [Self::Source, Self::ConfinedSource, Self::Requests, Self::Status];
+
     /// Returns the name of the object. Names of apps contain no dots.
     pub(super) fn of(self, app: &AppName) -> StoredName {
         let suffix = match self {
             Self::Source => "",
+            Self::ConfinedSource => CONFINED,
             Self::Requests => ".asked",
             Self::Status => ".state",
         };
@@ -33,7 +44,7 @@ impl Part {
     }
 }
 
-/// The settings, written by operators.
+/// The settings, written by operators, or if they are confined also by admins.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Source {
     /// Number of the request that set them.
@@ -42,6 +53,9 @@ pub(super) struct Source {
     pub(super) host: HostId,
     pub(super) branch: String,
     pub(super) settings: GitRequest,
+    /// Whether a member chose the URL, which then must not lead to the polling host itself.
+    #[serde(default)]
+    pub(super) by_member: bool,
 }
 
 impl Source {
@@ -180,20 +194,24 @@ impl Followed {
 }
 
 fn read(state: &State, app: AppName) -> Option<Followed> {
-    let source = Part::Source.read(state, &app)?;
+    // There are two if an older host has written one.
+    let sources = [Part::Source, Part::ConfinedSource].into_iter();
+    let source: Source =
+        sources.filter_map(|part| part.read(state, &app)).max_by_key(|one: &Source| one.number)?;
     let requests = Part::Requests.read(state, &app).unwrap_or_default();
     let status = Part::Status.read(state, &app).unwrap_or_default();
     Some(Followed::new(app, source, requests, status))
 }
 
-fn names(state: &State) -> impl Iterator<Item = &str> {
+fn names(state: &State) -> BTreeSet<&str> {
     let names = state.stored().filter(|(name, _)| name.kind == StoredKind::Git);
-    names.map(|(name, _)| name.name.as_str()).filter(|name| !name.contains('.'))
+    let names = names.map(|(name, _)| name.name.strip_suffix(CONFINED).unwrap_or(&name.name));
+    names.filter(|name| !name.contains('.')).collect()
 }
 
 /// Returns all apps that follow a branch, by name.
 pub(super) fn all(state: &State) -> Vec<Followed> {
-    names(state).filter_map(|name| read(state, AppName::new(name))).collect()
+    names(state).into_iter().filter_map(|name| read(state, AppName::new(name))).collect()
 }
 
 /// Returns one of them.

@@ -12,6 +12,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use tokio::process::Command;
 
 use super::remote::Remote;
+use super::server::Server;
 use crate::agent::programs::{self, Secret};
 use crate::api::{ApiError, GitCredential, GitRequest};
 
@@ -46,13 +47,15 @@ pub(super) struct Repository<'s> {
     remote: Remote,
     /// The private key and the known hosts, for SSH.
     ssh: Option<(MemoryFile, MemoryFile)>,
+    /// For the URL of a member, the only addresses that Git may connect to.
+    pinned: Option<Server>,
 }
 
 impl<'s> Repository<'s> {
     /// # Errors
     ///
-    /// If the URL is invalid, or the key cannot be prepared.
-    pub(super) fn open(settings: &'s GitRequest) -> Result<Self, ApiError> {
+    /// If the URL is invalid or not allowed for a member who chose it, or the key cannot be prepared.
+    pub(super) async fn open(settings: &'s GitRequest, by_member: bool) -> Result<Self, ApiError> {
         let ssh = match &settings.credential {
             Some(GitCredential::SshKey(key)) => {
                 let hosts = settings.known_hosts.as_deref().unwrap_or_default();
@@ -62,7 +65,12 @@ impl<'s> Repository<'s> {
             }
             Some(GitCredential::Token { .. }) | None => None,
         };
-        Ok(Self { settings, remote: Remote::parse(&settings.url)?, ssh })
+        let remote = Remote::parse(&settings.url)?;
+        let pinned = match by_member {
+            true => Some(Server::for_member(&settings.url, &remote).await?),
+            false => None,
+        };
+        Ok(Self { settings, remote, ssh, pinned })
     }
 
     /// Returns the name and the newest commit of a branch, or of the default branch.
@@ -113,7 +121,12 @@ impl<'s> Repository<'s> {
             git(&["fetch", "--quiet", "--no-tags", "origin", &branch]).await?;
         }
         git(&["checkout", "--quiet", "--detach", commit]).await?;
-        if folder.join(".gitmodules").exists() {
+        if fs::symlink_metadata(folder.join(".gitmodules")).is_ok() {
+            // Their URLs come from the commit, and the host would request them.
+            if self.settings.confined {
+                return Err(ApiError::user("a confined source cannot have submodules")
+                    .hint("commit their files instead, for example with `git subtree`"));
+            }
             git(&["submodule", "--quiet", "update", "--init", "--recursive"]).await?;
         }
         let format = format!("--format=%<({SUBJECT_MAX},trunc)%s");
@@ -137,6 +150,9 @@ impl<'s> Repository<'s> {
         command.current_dir(folder).env("GIT_ALLOW_PROTOCOL", self.remote.protocols());
         // The empty value disables the helpers of the host.
         command.args(["-c", "credential.helper=", "-c", "maintenance.auto=false"]);
+        if let Some(server) = &self.pinned {
+            command.args(["-c", "http.followRedirects=false", "-c", &server.curl_setting()]);
+        }
         let mut secret = Secret(String::new());
         if let (Remote::Web(origin), Some(GitCredential::Token { username, token })) =
             (&self.remote, &self.settings.credential)

@@ -48,7 +48,7 @@ impl<'a, E: Engine> Round<'a, E> {
     pub(super) async fn run(mut self) -> Result<bool, ApiError> {
         let source = self.followed.source.clone();
         let looked_up = async {
-            let repository = Repository::open(&source.settings)?;
+            let repository = Repository::open(&source.settings, source.by_member).await?;
             let (_, latest) = repository.newest(Some(&source.branch)).await?;
             Ok::<_, ApiError>((repository, latest))
         };
@@ -81,7 +81,7 @@ impl<'a, E: Engine> Round<'a, E> {
     async fn follow(
         &mut self,
         repository: &Repository<'_>,
-        checkout: &Checkout<'_>,
+        checkout: &Checkout<'_, E>,
         latest: &str,
     ) -> Result<(), ApiError> {
         // The failure of an approved commit stays visible until the branch moves again.
@@ -118,7 +118,7 @@ impl<'a, E: Engine> Round<'a, E> {
     async fn apply(
         &mut self,
         repository: &Repository<'_>,
-        checkout: &Checkout<'_>,
+        checkout: &Checkout<'_, E>,
         commit: &str,
     ) -> Result<(), ApiError> {
         let Followed { app, source, requests, .. } = &self.followed;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::records::{Followed, Part};
 use super::remote::Remote;
 use crate::agent::destinations::check_local;
-use crate::api::{ApiError, Asker, GitCredential, GitProject, GitRequest};
-use crate::model::{AppName, clean_path};
+use crate::api::{ApiError, Asker, GitCredential, GitProject, GitRequest, Me, forbidden};
+use crate::model::{AppName, ProjectRole, clean_path};
 
 /// Default polling interval.
 const EVERY: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ pub(super) fn every(settings: &GitRequest) -> Duration {
 ///
 /// If a setting is invalid, or not available to this client.
 pub(super) fn checked(
-    asker: &Asker,
+    (asker, me): (&Asker, &Me),
     mut request: GitRequest,
     known: &[Followed],
 ) -> Result<GitRequest, ApiError> {
@@ -34,8 +34,17 @@ pub(super) fn checked(
     if remote == Remote::Path {
         check_local(asker, "a repository on a host's disk")?;
     }
+    if me.is_member() && !request.confined {
+        return Err(forbidden("members may only set up confined sources").hint("add `--confined`"));
+    }
+    request.app.as_ref().map(|app| check_manager(me, app, known)).transpose()?;
+    // Members must not get at the repositories of others, nor choose the host keys for them.
+    let may_lend = |one: &&Followed| match me.is_member() {
+        true => one.source.settings.confined && me.has(&one.app, ProjectRole::Admin),
+        false => !one.source.by_member || Some(&one.app) == request.app.as_ref(),
+    };
     // Prefer the app's own source, then the newest one.
-    let same = known.iter().filter(|one| one.source.settings.url == request.url);
+    let same = known.iter().filter(|one| one.source.settings.url == request.url).filter(may_lend);
     let same = same.max_by_key(|one| (Some(&one.app) == request.app.as_ref(), one.source.number));
     if let Some(GitRequest { credential, known_hosts, .. }) = same.map(|one| &one.source.settings) {
         request.credential = request.credential.or_else(|| credential.clone());
@@ -50,6 +59,20 @@ pub(super) fn checked(
     }
     request.project = checked_project(request.project)?;
     Ok(request)
+}
+
+/// Checks that a client may set or remove the source of an app.
+///
+/// # Errors
+///
+/// For a member who is not an admin of the project, or if the source has the rights of an operator.
+pub(super) fn check_manager(me: &Me, app: &AppName, known: &[Followed]) -> Result<(), ApiError> {
+    me.require(app, ProjectRole::Admin)?;
+    if me.is_member() && known.iter().any(|one| one.app == *app && !one.source.settings.confined) {
+        let words = format!("members may not change the source of app `{app}`: it is not confined");
+        return Err(forbidden(words).hint("ask an operator"));
+    }
+    Ok(())
 }
 
 /// Returns the app and the branch of settings that are to be stored.
@@ -99,8 +122,7 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
 }
 
 fn check_app(app: &AppName) -> Result<(), ApiError> {
-    let fits =
-        [Part::Source, Part::Requests, Part::Status].iter().all(|one| one.of(app).is_valid());
+    let fits = Part::ALL.iter().all(|one| one.of(app).is_valid());
     if fits && app.is_valid() {
         return Ok(());
     }

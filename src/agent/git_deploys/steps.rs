@@ -138,7 +138,13 @@ mod tests {
     fn followed(approve: bool) -> Followed {
         let settings = serde_json::json!({"url": "https://example.org/shop", "approve": approve});
         let settings = serde_json::from_value(settings).unwrap();
-        let source = Source { number: 5, host: "h1".into(), branch: "main".to_owned(), settings };
+        let source = Source {
+            number: 5,
+            host: "h1".into(),
+            branch: "main".to_owned(),
+            settings,
+            by_member: false,
+        };
         let deployed = Deployed {
             commit: OLD.to_owned(),
             subject: String::new(),

@@ -49,6 +49,7 @@ pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitVi
         path: source.settings.project.path.clone(),
         every_seconds: settings::every(&source.settings).as_secs(),
         approve: source.settings.approve,
+        confined: source.settings.confined,
         state: summary.unwrap_or(GitState::Progressing),
         running_commit: running.map(|one| one.commit.clone()),
         running_subject: running.map(|one| one.subject.clone()),
@@ -72,7 +73,14 @@ pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitVi
 /// Returns the apps that cannot follow their branch, each with the reason. Failed rollouts have alerts of their own.
 pub(in crate::agent) fn blocked(core: &Core) -> Vec<(AppName, String)> {
     let all = records::all(core.state()).into_iter();
-    all.filter_map(|one| Some((one.app.clone(), blocker(core, &one)?))).collect()
+    // Viewers can read alerts, and an excerpt of a file can contain credentials.
+    let is_excerpt = |line: &&str| {
+        line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|')
+    };
+    let short = |reason: String| {
+        reason.lines().filter(|line| !is_excerpt(line)).collect::<Vec<_>>().join("\n")
+    };
+    all.filter_map(|one| Some((one.app.clone(), short(blocker(core, &one)?)))).collect()
 }
 
 /// Returns why new commits are not submitted.

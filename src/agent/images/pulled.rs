@@ -113,7 +113,7 @@ impl<E: Engine> Agent<E> {
         }
         let mut opened = opened(&revision)?;
         let add = move |core: &Core| add_digests(core.state(), &mut opened).then_some(opened);
-        Ok(cluster.core.look(add).await?.map_or(revision, SealedRevision::new))
+        Ok(cluster.core.on_snapshot(add).await?.map_or(revision, SealedRevision::new))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Builds the revision for a submit. Pure.
 
-use crate::agent::views::{too_old, unknown_app};
+use crate::agent::views::too_old;
 use crate::api::{ApiError, Decided, ErrorKind};
 use crate::logic::state::State;
 use crate::model::{
@@ -83,7 +83,7 @@ pub fn next_revision(
     asked.origin.asked = wish.asked.filter(|asker| **asker != asked.origin.host).cloned();
     let Some(winner) = winner else {
         if asked.intent != Intent::Run {
-            return Err(unknown_app(state, &asked.app));
+            return Err(ApiError::unknown_app(&asked.app));
         }
         for rules in asked.deployments.values_mut().filter_map(|d| d.autoscale.as_mut()) {
             rules.asked = rules.asked.map(|new| AskedReplicas { number: 1, ..new });

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::entries::entries;
+use super::loopback::{fixed_address, is_host_only};
 use crate::logic::state::State;
 use crate::model::{
-    AppName, Deployment, HttpUrl, Intent, PathMatch, ProjectEntry, PublishedPort, Revision,
-    ScaleMetric, ServiceName, VolumeSpec, normal_reference,
+    AppName, Ask, Deployment, HttpUrl, Intent, PathMatch, ProjectEntry, PublishedPort, Revision,
+    Route, ScaleMetric, ServiceName, VolumeSpec, normal_reference, registry_of_image,
 };
 
 /// Lowest port that a member may publish. Those below are for the hosts' own services and for web addresses.
@@ -16,14 +17,16 @@ const PORT_MIN: u16 = 1024;
 /// Something that a member may not add to a project.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Claim {
-    /// What it is, as in "members may not use …". The same text means the same access.
+    /// What it is, as in "members may not use …".
     pub(super) what: String,
+    /// Distinguishes claims with the same text that give different access. It is not shown, and may contain credentials.
+    pub(super) detail: String,
     /// What the member can do instead.
     pub(super) hint: String,
 }
 
-fn claim(what: String, hint: impl Into<String>) -> Claim {
-    Claim { what, hint: hint.into() }
+pub(super) fn claim(what: String, hint: impl Into<String>) -> Claim {
+    Claim { what, detail: String::new(), hint: hint.into() }
 }
 
 const ASK: &str = "remove it, or ask an operator to deploy the app with it once";
@@ -100,8 +103,11 @@ impl<'s> Neighbors<'s> {
             (self.of_names(name, deployment).into_iter().chain(ports))
                 .chain(self.of_sites(deployment))
                 .chain(of_requests(revision, deployment))
+                .chain(of_network_access(revision, name, deployment))
+                .chain(deployment.containers().filter_map(|one| of_registry(&one.image)))
                 .chain(of_devices(name, deployment))
         });
+        let services = services.chain(of_volume_names(revision));
         volumes.chain(stored).chain(services).chain(self.of_networks(revision)).collect()
     }
 
@@ -126,7 +132,7 @@ impl<'s> Neighbors<'s> {
         let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
         let declared = revision.networks.values().filter_map(|spec| {
             let name = &spec.name;
-            let is_ours = self.is_ours(name, '_') && !theirs.contains(name);
+            let is_ours = self.is_ours(name, '_') && is_plain(name) && !theirs.contains(name);
             let outside = format!("the network `{name}`, whose name is outside of the project");
             match (&spec.shared, is_ours) {
                 (Some(shared), true) => {
@@ -152,14 +158,13 @@ impl<'s> Neighbors<'s> {
     /// Containers, and the folders with their secrets, are named after the app and the service.
     fn of_names(&self, service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
         let stem = format!("{}-{service}", self.app);
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         let mut theirs = self.running.iter().flat_map(|one| {
             one.all_deployments().map(|(service, _)| format!("{}-{service}", one.app))
         });
         let is_free = self.is_ours(&stem, '-') && !theirs.any(|theirs| theirs == stem);
         let what =
             format!("the service name `{service}`, which is invalid or taken by another project");
-        let service = (!is_free || !stem.chars().all(is_plain)).then(|| claim(what, "rename it"));
+        let service = (!is_free || !is_plain(&stem)).then(|| claim(what, "rename it"));
         let container = deployment.container_name.as_deref();
         service.into_iter().chain(container.and_then(|name| self.of_container_name(name))).collect()
     }
@@ -204,7 +209,8 @@ impl<'s> Neighbors<'s> {
                 route.priority.map(|n| format!(" with priority {n}")).unwrap_or_default();
             let address = format!("`{host}{}`{priority}", paths.join(","));
             let what = format!("the web address {address}, whose host name another project serves");
-            is_taken.then(|| claim(what, "choose another host name"))
+            let detail = route_share(route);
+            is_taken.then(|| Claim { detail, ..claim(what, "choose another host name") })
         });
         claims.collect()
     }
@@ -227,8 +233,31 @@ pub(super) fn has_image(deployment: &Deployment, reference: &str) -> bool {
     deployment.containers().any(|container| plain(&container.image) == plain(reference))
 }
 
-/// Agents send these requests from the host's network, so they have to go to a service of the app.
-fn of_requests(revision: &Revision, deployment: &Deployment) -> Vec<Claim> {
+/// Returns true for a name that Docker accepts. Others could be read as a path.
+pub(super) fn is_plain(name: &str) -> bool {
+    name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
+}
+
+/// Checks the names that templates yield.
+fn of_volume_names(revision: &Revision) -> Vec<Claim> {
+    let odd = revision.volumes.iter().filter(|(_, spec)| !is_plain(&spec.name));
+    let invalid = odd.filter(|(key, _)| {
+        // Without a host, its values are a placeholder in angle brackets.
+        let mut names = revision.volume_names(key, 1, None).into_iter();
+        names.any(|name| !is_plain(&name.replace(['<', '>'], "")))
+    });
+    let what = |spec: &VolumeSpec| format!("the volume `{}`, whose name is invalid", spec.name);
+    invalid.map(|(_, spec)| claim(what(spec), "use letters, digits, `.`, `_` and `-`")).collect()
+}
+
+/// Identifies the requests that a route gets on each of its hosts.
+pub(super) fn route_share(route: &Route) -> String {
+    let Route { hosts, port, upstream, filters, origin, .. } = Route::default();
+    format!("{:?}", Route { hosts, port, upstream, filters, origin, ..route.clone() })
+}
+
+/// Returns the URLs that agents request from the host's network for a service.
+pub(super) fn requested_urls(deployment: &Deployment) -> impl Iterator<Item = &String> {
     let rules = deployment.autoscale.iter().flat_map(|autoscale| &autoscale.rules);
     let metrics = rules.filter_map(|rule| match &rule.metric {
         ScaleMetric::Prometheus { url, .. } | ScaleMetric::Json { url, .. } => Some(url),
@@ -239,13 +268,62 @@ fn of_requests(revision: &Revision, deployment: &Deployment) -> Vec<Claim> {
         | ScaleMetric::Exec { .. } => None,
     });
     let filters = deployment.routes.iter().filter_map(|route| route.filters.forward_auth.as_ref());
+    metrics.chain(filters.map(|auth| &auth.address))
+}
+
+/// Requests have to go to a service of the app, whose name cannot be mistaken for an address.
+fn of_requests(revision: &Revision, deployment: &Deployment) -> Vec<Claim> {
     let is_own = |url: &&String| {
-        let service = HttpUrl::parse(url).map(|url| ServiceName::new(url.host));
-        service.is_ok_and(|service| revision.deployments.contains_key(&service))
+        HttpUrl::parse(url).is_ok_and(|url| {
+            fixed_address(&url.host).is_none()
+                && revision.deployments.contains_key(&ServiceName::new(url.host))
+        })
     };
-    let outside = metrics.chain(filters.map(|auth| &auth.address)).filter(|url| !is_own(url));
-    let hint = "use `http://SERVICE:PORT` with a service of the app, or ask an operator";
-    outside.map(|url| claim(format!("the URL `{url}`, which agents would request"), hint)).collect()
+    let hint = "use `http://SERVICE:PORT` with a service of the app that is not named like an \
+                address, or ask an operator";
+    let outside = requested_urls(deployment).filter(|url| !is_own(url)).map(|url| {
+        // The rest may contain a token.
+        let origin = url::Url::parse(url).map(|url| url.origin().ascii_serialization());
+        let what = format!("the URL `{}`, which agents would request", origin.unwrap_or_default());
+        Claim { detail: url.clone(), ..claim(what, hint) }
+    });
+    outside.collect()
+}
+
+/// Agents forward DNS queries and probe containers from the host's network.
+fn of_network_access(
+    revision: &Revision,
+    service: &ServiceName,
+    deployment: &Deployment,
+) -> Vec<Claim> {
+    let servers = deployment.name_servers.iter().filter(|server| is_host_only(**server));
+    let servers =
+        servers.map(|server| format!("the DNS server `{server}`, which only hosts reach"));
+    let leader = match &deployment.joins {
+        Some(leader) => revision.deployments.get(leader).filter(|one| one.joins.is_none()),
+        None => Some(deployment),
+    };
+    let mode = leader.and_then(|leader| leader.container.network_mode.as_deref());
+    let mut checks = deployment.checks.ready.iter().chain(&deployment.checks.live);
+    let is_probed = checks.any(|check| !matches!(check.ask, Ask::Exec { .. }));
+    let network = match mode {
+        // Older versions would probe the host's loopback.
+        Some("none") => is_probed.then_some("health checks without a network"),
+        Some(_) => None,
+        // Docker would attach it to its default bridge.
+        None => leader.is_none_or(|one| one.networks.is_empty()).then_some("Docker's own network"),
+    };
+    let network = network.map(|what| format!("{what} for service `{service}`"));
+    servers.chain(network).map(|what| claim(what, ASK)).collect()
+}
+
+/// Docker pulls images from the host's network.
+pub(super) fn of_registry(image: &str) -> Option<Claim> {
+    let registry = registry_of_image(image);
+    let host = registry.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    let address = fixed_address(host.map_or(registry, |(host, _)| host))?;
+    let what = format!("the registry `{registry}`, which only hosts reach");
+    is_host_only(address).then(|| claim(what, ASK))
 }
 
 fn of_devices(service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {

@@ -1,21 +1,19 @@
 //! Keeps members inside their project. They can add nothing from [`claims`](super::claims), but keep what an operator
-//! has added. A service with [`escapes`] is locked: whoever changes it or runs a command in it controls the host, so
-//! members can only scale, restart and remove it.
+//! has added. They can only scale, restart and remove services that have [`locks`].
 
 use std::collections::BTreeSet;
 
-use super::claims::{Claim, Neighbors, has_image, may_equal};
+use super::claims::{Claim, Neighbors, claim, is_plain, of_registry};
 use super::entries::roles_of;
 use super::escapes;
+use super::limits::current;
+use super::locks::{self, Locks};
 use crate::agent::cluster::Cluster;
 use crate::api::{ApiError, Asker, Refusal, forbidden};
 use crate::docker::{BuildImage, KitOptions};
 use crate::logic::core::Core;
 use crate::logic::state::State;
-use crate::model::{
-    AppName, Deployment, Intent, Mount, MountSource, ProjectRole, Revision, RevisionId,
-    ScaleMetric, ServiceName, Variant,
-};
+use crate::model::{AppName, Intent, ProjectRole, Revision, RevisionId, ServiceName, Variant};
 
 impl<E> Cluster<E> {
     /// Calls `check` with the member's name. Does nothing for other clients.
@@ -25,7 +23,7 @@ impl<E> Cluster<E> {
         check: impl FnOnce(&State, &str) -> Result<(), ApiError> + Send + 'static,
     ) -> Result<(), ApiError> {
         let Some(name) = asker.member().map(str::to_owned) else { return Ok(()) };
-        self.core.look(move |core: &Core| check(core.state(), &name)).await?
+        self.core.on_snapshot(move |core: &Core| check(core.state(), &name)).await?
     }
 }
 
@@ -37,34 +35,44 @@ pub(in crate::agent) fn refused(
 ) -> Vec<Refusal> {
     let current = from.and_then(|id| state.revision(&asked.app, id)).map(|current| &**current);
     let current = current.filter(|current| current.intent == Intent::Run);
+    let (locks, before) = (Locks::of(asked), current.map(Locks::of));
     let mut refusals = Vec::new();
-    for (name, deployment) in asked.all_deployments() {
-        let before = current.map(|current| escapes::of_service(current, name)).unwrap_or_default();
-        let now = escapes::of_service(asked, name);
-        let added: Vec<&String> = now.iter().filter(|one| !before.contains(one)).collect();
+    for (name, _) in asked.all_deployments() {
+        let had = before.as_ref().map(|before| before.reasons(name)).unwrap_or_default();
+        let now = locks.reasons(name);
+        let added: Vec<&String> = now.iter().filter(|one| !had.contains(one)).collect();
+        let is_unchanged = || current.is_some_and(|old| locks::is_unchanged(name, old, asked));
+        // An unchanged service may be locked for another reason, once the first one is removed.
+        if now.is_empty() || !had.is_empty() && is_unchanged() {
+            continue;
+        }
         for what in &added {
             let message = format!("members may not deploy service `{name}` with {what}");
             refusals.push(refusal(message, "remove it, or ask an operator to deploy the app"));
         }
-        let old = current.and_then(|current| Some((current, current.deployment(name)?)));
-        let is_changed = old.is_none_or(|old| !runs_the_same(old, (asked, deployment)));
-        if let Some(what) = now.first().filter(|_| added.is_empty() && is_changed) {
+        if let Some(what) = now.first().filter(|_| added.is_empty()) {
             let message = format!("members may not change service `{name}`, because it has {what}");
             refusals.push(refusal(message, "leave it as it is, or ask an operator"));
         }
     }
+    if let Some(before) = before.as_ref().filter(|_| refusals.is_empty()) {
+        for (name, host) in locks.outside_servers().difference(&before.outside_servers()) {
+            let message =
+                format!("members may not remove `{host}`, the `forward_auth` of service `{name}`");
+            refusals.push(refusal(message, "leave it as it is, or ask an operator"));
+        }
+    }
     let neighbors = Neighbors::of(state, &asked.app);
-    let claims = |revision: &Revision| {
-        let mut claims = neighbors.claims(revision);
-        claims.extend(commands_in_locked(revision));
-        let open = revision.all_deployments().filter(|(name, _)| !is_locked(revision, name));
-        let mounts = open.flat_map(|(_, deployment)| deployment.mounts());
-        claims.extend(mounts.filter_map(|mount| volume_of_locked(revision, mount)));
-        claims
-    };
-    let had = current.map(claims).unwrap_or_default();
-    let new = claims(asked).into_iter().filter(|claim| !had.contains(claim));
-    refusals.extend(new.map(|Claim { what, hint }| refusal(may_not_use(&what), &hint)));
+    let mut had = current.map(|current| neighbors.claims(current)).unwrap_or_default();
+    let mut claims = neighbors.claims(asked);
+    // What a refused lock shares with other services would only distract.
+    if refusals.is_empty() {
+        had.extend(before.iter().flat_map(Locks::claims));
+        claims.extend(locks.claims());
+    }
+    let new = claims.difference(&had);
+    refusals.extend(new.map(|claim| refusal(may_not_use(&claim.what), &claim.hint)));
+    refusals.dedup();
     refusals
 }
 
@@ -74,53 +82,6 @@ fn may_not_use(what: &str) -> String {
 
 fn refusal(message: String, hint: &str) -> Refusal {
     Refusal { message, hint: Some(hint.to_owned()), image: None }
-}
-
-/// Returns true if two deployments run the same programs, reachable in the same way and on the same kind of host.
-fn runs_the_same(
-    (current, old): (&Revision, &Deployment),
-    (asked, new): (&Revision, &Deployment),
-) -> bool {
-    old.container == new.container
-        && old.volumes().into_iter().all(|key| current.volumes.get(key) == asked.volumes.get(key))
-        && old.checks == new.checks
-        && old.backup == new.backup
-        && old.joins == new.joins
-        && old.networks == new.networks
-        && old.name_servers == new.name_servers
-        && old.placement.constraints == new.placement.constraints
-}
-
-fn is_locked(revision: &Revision, service: &ServiceName) -> bool {
-    !escapes::of_service(revision, service).is_empty()
-}
-
-/// Describes a mount of a volume that a locked service also mounts. Its files may decide what that service runs.
-fn volume_of_locked(revision: &Revision, mount: &Mount) -> Option<Claim> {
-    let MountSource::Volume { name: key, .. } = &mount.source else { return None };
-    let name_of = |key: &str| revision.volumes.get(key).map(|spec| &spec.name);
-    let name = name_of(key)?;
-    let mut users = revision.all_deployments().filter(|(_, deployment)| {
-        deployment.volumes().into_iter().filter_map(name_of).any(|other| may_equal(name, other))
-    });
-    let (service, _) = users.find(|(service, _)| is_locked(revision, service))?;
-    let access = if mount.read_only { "read" } else { "write" };
-    let what = format!(
-        "{access} access to the volume `{name}` of service `{service}`, which has access to its host"
-    );
-    Some(Claim { what, hint: "use another volume, or ask an operator".to_owned() })
-}
-
-/// Returns the autoscaling rules that run a command in a locked service.
-fn commands_in_locked(revision: &Revision) -> Vec<Claim> {
-    let rules = revision.all_deployments().filter_map(|(_, one)| one.autoscale.as_ref());
-    let claims = rules.flat_map(|autoscale| &autoscale.rules).filter_map(|rule| {
-        let ScaleMetric::Exec { service, command } = &rule.metric else { return None };
-        let escape = escapes::of_service(revision, service).into_iter().next()?;
-        let what = format!("the command {command:?} in service `{service}`, which has {escape}");
-        Some(Claim { what, hint: "run it in another service".to_owned() })
-    });
-    claims.collect()
 }
 
 fn locked(service: &ServiceName, what: &str) -> ApiError {
@@ -145,8 +106,8 @@ pub(in crate::agent) fn check_console(
     let ids: BTreeSet<&RevisionId> = plan.revisions().collect();
     let revisions = ids.into_iter().filter_map(|id| state.revision(app, id));
     let mut found = revisions.chain(state.winner(app)).flat_map(|revision| {
-        let services = runs().map(|run| &run.of).chain([name]);
-        let of_services = services.flat_map(move |service| escapes::of_service(revision, service));
+        let (services, locks) = (runs().map(|run| &run.of).chain([name]), Locks::of(revision));
+        let of_services = services.flat_map(move |service| locks.reasons(service).to_vec());
         of_services
             .chain(runs().flat_map(move |run| escapes::of_run(revision, &run.variant.extras)))
     });
@@ -165,19 +126,28 @@ pub(in crate::agent) fn check_run(
     variant: &Variant,
 ) -> Result<(), ApiError> {
     let Some(revision) = state.winner(app) else { return Ok(()) };
-    if let Some(what) = escapes::of_service(revision, of).first().filter(|_| !variant.is_empty()) {
+    let locks = Locks::of(revision);
+    if let Some(what) = locks.reasons(of).first().filter(|_| !variant.is_empty()) {
         return Err(locked(of, what));
     }
     let (extras, neighbors) = (&variant.extras, Neighbors::of(state, app));
     let escapes = escapes::of_run(revision, extras).into_iter();
-    let escapes = escapes.map(|what| Claim { what, hint: "remove the option".to_owned() });
+    let escapes = escapes.map(|what| claim(what, "remove the option"));
     let ports = extras.ports.iter().filter_map(|port| neighbors.of_port(port));
     let name = extras.name.as_deref().and_then(|name| neighbors.of_container_name(name));
-    let volumes = extras.mounts.iter().filter_map(|mount| volume_of_locked(revision, mount));
-    match escapes.chain(ports).chain(name).chain(volumes).next() {
-        Some(Claim { what, hint }) => Err(forbidden(may_not_use(&what)).hint(hint)),
+    let volumes = extras.mounts.iter().filter_map(|mount| locks.volume(mount));
+    let registry = extras.image.as_deref().and_then(|image| new_registry(state, app, image));
+    match escapes.chain(ports).chain(name).chain(volumes).chain(registry).next() {
+        Some(Claim { what, hint, detail: _ }) => Err(forbidden(may_not_use(&what)).hint(hint)),
         None => Ok(()),
     }
+}
+
+/// Returns the claim for the registry of an image, unless the app already has it.
+fn new_registry(state: &State, app: &AppName, image: &str) -> Option<Claim> {
+    let deployments = current(state, app).into_iter().flat_map(Revision::all_deployments);
+    let mut had = deployments.flat_map(|(_, one)| one.containers());
+    of_registry(image).filter(|new| had.all(|one| of_registry(&one.image).as_ref() != Some(new)))
 }
 
 /// Checks that a member may create a volume.
@@ -190,7 +160,7 @@ pub(in crate::agent) fn check_volume(
     app: &AppName,
     name: &str,
 ) -> Result<(), ApiError> {
-    if Neighbors::of(state, app).owns_volume(name) {
+    if is_plain(name) && Neighbors::of(state, app).owns_volume(name) {
         return Ok(());
     }
     Err(forbidden(may_not_use(&format!("the volume `{name}`")))
@@ -206,10 +176,7 @@ fn may_replace(
     is_allowed: impl Fn(&Neighbors<'_>) -> bool,
 ) -> bool {
     let locks_it = |app: &AppName| {
-        state.revisions(app).any(|(_, revision)| {
-            let mut users = revision.all_deployments().filter(|(_, one)| has_image(one, reference));
-            users.any(|(name, _)| is_locked(revision, name))
-        })
+        state.revisions(app).any(|(_, revision)| Locks::of(revision).use_image(reference))
     };
     let roles = roles_of(state, member);
     let mut apps = roles.iter().filter(|(_, role)| **role >= ProjectRole::Deployer);
@@ -226,6 +193,12 @@ pub(in crate::agent) fn check_pull(
     member: &str,
     reference: &str,
 ) -> Result<(), ApiError> {
+    let is_granted = |app: &AppName| new_registry(state, app, reference).is_none();
+    if let Some(Claim { what, hint, .. }) = of_registry(reference)
+        && !roles_of(state, member).keys().any(is_granted)
+    {
+        return Err(forbidden(may_not_use(&what)).hint(hint));
+    }
     if may_replace(state, member, reference, |neighbors| !neighbors.use_image(reference)) {
         return Ok(());
     }

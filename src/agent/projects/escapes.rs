@@ -3,8 +3,8 @@
 //! The settings of a container are destructured, so that a new one has to be reviewed here before the code compiles.
 
 use crate::model::{
-    ContainerSpec, Deployment, Extras, FileSpec, Hook, Mount, MountSource, Revision, ServiceName,
-    Tuning, clean_path,
+    ContainerSpec, Deployment, Extras, FileSpec, Hook, Mount, MountSource, Revision, Tuning,
+    clean_path, leaves_volume,
 };
 
 /// Log drivers that only write to Docker's own folder. Others connect to servers from the host.
@@ -15,26 +15,15 @@ const PRIORITY_ULIMITS: [&str; 3] = ["nice", "rtprio", "rttime"];
 const SAFE_OPTIONS: [&str; 3] =
     ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
 
-/// Returns what gives a service or job access to its host, as in "it has …". Empty if there is no such service.
-pub(super) fn of_service(revision: &Revision, service: &ServiceName) -> Vec<String> {
-    let Some(deployment) = revision.deployment(service) else { return Vec::new() };
-    let mut found = of_deployment(revision, deployment);
-    let is_open = |leader: &&ServiceName| {
-        revision.deployment(leader).is_some_and(|one| !of_deployment(revision, one).is_empty())
-    };
-    let leader = deployment.joins.as_ref().filter(is_open);
-    found.extend(leader.map(|leader| format!("the network of service `{leader}`")));
-    found
-}
-
-/// Returns the same for the options of a one-off container.
+/// Returns what gives a one-off container access to its host, as in "it has …".
 pub(super) fn of_run(revision: &Revision, extras: &Extras) -> Vec<String> {
     let (mounts, cap_add) = (extras.mounts.clone(), extras.cap_add.clone());
     let labels = extras.labels.clone();
     of_container(revision, &ContainerSpec { mounts, cap_add, labels, ..ContainerSpec::default() })
 }
 
-fn of_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
+/// Returns the same for a service or job.
+pub(super) fn of_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
     let containers = deployment.containers().flat_map(|one| of_container(revision, one));
     let hooks = deployment.backup.before.iter().chain(&deployment.backup.after);
     let mut found: Vec<String> = containers.chain(privileged_hook(hooks)).collect();
@@ -173,6 +162,9 @@ fn privileged_hook<'h>(mut hooks: impl Iterator<Item = &'h Hook>) -> Option<Stri
 fn host_path(revision: &Revision, mount: &Mount) -> Option<String> {
     match &mount.source {
         MountSource::Bind { path, .. } => Some(format!("a mount of the host path `{path}`")),
+        MountSource::Volume { subpath: Some(path), .. } if leaves_volume(path) => {
+            Some(format!("the `subpath` `{path}`, which is outside of its volume"))
+        }
         MountSource::Volume { name, .. } => {
             let spec = revision.volumes.get(name)?;
             // `//server/share` is on a file server.
@@ -186,6 +178,7 @@ fn host_path(revision: &Revision, mount: &Mount) -> Option<String> {
 
 /// Agents write the files of a folder to the host by their path below the folder.
 fn stray_file(file: &FileSpec) -> Option<String> {
-    let is_stray = file.mount.is_some() && clean_path(&file.target) != file.target;
+    let is_regular = file.target.starts_with('/') && clean_path(&file.target) == file.target;
+    let is_stray = file.mount.is_some() && !is_regular;
     is_stray.then(|| format!("a file with the irregular path `{}`", file.target))
 }

@@ -33,12 +33,12 @@ impl<E: Engine> Agent<E> {
                 let (before, after) = costs(&core.view(), &asked);
                 total(&after).volumes > total(&before).volumes
             };
-            if cluster.core.look(adds_mounts).await? {
+            if cluster.core.on_snapshot(adds_mounts).await? {
                 self.measure_volumes_or_warn(cluster).await;
             }
         }
         let asked = revision.clone();
-        cluster.core.look(move |core| refused(&core.view(), &asked)).await
+        cluster.core.on_snapshot(move |core| refused(&core.view(), &asked)).await
     }
 }
 

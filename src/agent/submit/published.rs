@@ -34,7 +34,7 @@ impl<E: Engine> Agent<E> {
         let asked = wanted.clone();
         let (lacking, others, ours, peers) = cluster
             .core
-            .look(move |core| {
+            .on_snapshot(move |core| {
                 let lacking = without_sctp(&core.view(), &asked);
                 (lacking, ports_of_others(core, &app, &asked), ports_of(core, &app), alive(core))
             })

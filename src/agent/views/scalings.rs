@@ -1,6 +1,6 @@
 //! Autoscaling state of services for users. Pure.
 
-use super::{of_service, unknown_app};
+use super::of_service;
 use crate::api::{
     ApiError, AutoscaleView, RecommendedView, ScaleDecisionView, ScaleRuleView, ScalingView,
     SizeDecisionView, SizeProblem, SizeView, VerticalView,
@@ -23,7 +23,7 @@ use crate::model::{
 ///
 /// If the app does not exist.
 pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
-    let revision = core.state().winner(app).ok_or_else(|| unknown_app(core.state(), app))?;
+    let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     let view = core.view();
     let plan = view.plans.get(app).copied();
     let vertical = |service: &ServiceName| {

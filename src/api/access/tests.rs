@@ -125,6 +125,8 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/git/plan", CHANGE),
     ("/v1/git/set", CHANGE),
     ("/v1/git/remove", CHANGE),
+    ("/v1/git/confined/plan", CHANGE),
+    ("/v1/git/confined/set", CHANGE),
     ("/v1/apps/{app}/git", ALL),
     ("/v1/apps/{app}/git/approve", CHANGE),
     ("/v1/apps/{app}/git/sync", CHANGE),
@@ -329,7 +331,7 @@ async fn a_viewer_sees_no_secret_and_compares_without_it() {
     let (_, seen) = running.ask(VIEWERS, "GET", "/v1/apps/shop/revisions/1", "").await;
     assert!(seen.contains("/run/secrets/key") && !seen.contains("c2VjcmV0"), "{seen}");
     assert_eq!(serde_json::from_str::<Revision>(&seen).unwrap(), revision(""));
-    // Hidden secrets are no change, but an invented value is one.
+    // Neither a hidden secret nor a guess is a change.
     let plan = async |content: &str| {
         let body = serde_json::to_string(&revision(content)).unwrap();
         let (_, plan) = running.ask(VIEWERS, "POST", "/v1/plan", &body).await;
@@ -337,7 +339,7 @@ async fn a_viewer_sees_no_secret_and_compares_without_it() {
         plan["changes"].as_array().unwrap().len()
     };
     assert_eq!(plan("").await, 0);
-    assert_eq!(plan("Z3Vlc3M=").await, 1);
+    assert_eq!(plan("Z3Vlc3M=").await, 0);
 }
 
 #[tokio::test(start_paused = true)]

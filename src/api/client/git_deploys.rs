@@ -36,7 +36,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn plan_git(&self, request: &GitRequest) -> Result<GitPreview, ClientError> {
-        self.post("/v1/git/plan", request, FETCH).await
+        self.post(&source_path(request, "plan"), request, FETCH).await
     }
 
     /// [`crate::api::GitDeploys::set_git`].
@@ -45,7 +45,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn set_git(&self, request: &GitRequest) -> Result<GitAccepted, ClientError> {
-        self.post("/v1/git/set", request, WORK).await
+        self.post(&source_path(request, "set"), request, WORK).await
     }
 
     /// [`crate::api::GitDeploys::remove_git`].
@@ -78,6 +78,11 @@ impl Client {
     pub async fn sync_git(&self, app: &AppName) -> Result<GitAccepted, ClientError> {
         self.post(&path(app, "/sync"), &(), WORK).await
     }
+}
+
+/// Confined sources have routes of their own, so that an older agent refuses them instead of ignoring the setting.
+fn source_path(request: &GitRequest, verb: &str) -> String {
+    format!("/v1/git/{}{verb}", if request.confined { "confined/" } else { "" })
 }
 
 fn path(app: &AppName, rest: &str) -> String {

@@ -13,7 +13,7 @@ impl FakeBackend {
         Ok(mine.map(|one| of_history(one, one.id() == winner.id())).collect())
     }
 
-    /// Returns a revision by its sequence, or the one before the newest.
+    /// Returns a revision by its sequence or id, or the one before the newest.
     pub(super) fn kept_revision(
         &self,
         app: &AppName,
@@ -23,7 +23,9 @@ impl FakeBackend {
         let mut mine = state.history.iter().filter(|one| one.app == *app).rev();
         let found = match which {
             "previous" => mine.nth(1),
-            number => mine.find(|one| one.sequence.to_string() == number),
+            number => {
+                mine.find(|one| one.sequence.to_string() == number || one.id().as_str() == number)
+            }
         };
         found.cloned().ok_or_else(|| unknown(app))
     }

@@ -16,9 +16,12 @@ use tokio_util::sync::CancellationToken;
 use crate::api::wire::{STOPPING, encode_item};
 use crate::api::{ApiError, ErrorKind, Told};
 use crate::docker::BoxStream;
+use crate::model::Revision;
+use crate::model::limits::{self, BYTES_MAX, Footprint, Limit};
 
-/// Maximum size of a JSON body in bytes. A revision contains its configs and secrets, each up to about 1 MB.
-const BODY_MAX: usize = 64 * 1024 * 1024;
+/// Maximum size of a JSON body without a revision, in bytes. The largest ones have a config or a Compose file of 1 MiB,
+/// which JSON may escape.
+const BODY_MAX: usize = 8 * 1024 * 1024;
 
 /// Timeout for the next part of a request body.
 const READ: Duration = Duration::from_secs(30);
@@ -56,29 +59,63 @@ where
 }
 
 async fn read<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
-    read_up_to(BODY_MAX, body).await
+    let bytes = collect(BODY_MAX, body).await?.ok_or_else(|| too_large(BODY_MAX))?;
+    if Footprint::of_json(&bytes).check().is_err() {
+        return Err(unread(&"it has too many values"));
+    }
+    parse(&bytes)
 }
 
 pub(super) async fn read_up_to<T: DeserializeOwned>(
     limit: usize,
     body: Body,
 ) -> Result<T, ApiError> {
-    let unread =
-        |why: &dyn std::fmt::Display| ApiError::user(format!("cannot read the request: {why}"));
+    parse(&collect(limit, body).await?.ok_or_else(|| too_large(limit))?)
+}
+
+/// Reads a request with a revision, which `revision_of` finds in it. Checks the limits for apps first, because a sealed
+/// revision takes several times as much memory as its JSON.
+pub(super) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
+    body: Body,
+    revision_of: fn(&[u8]) -> Result<Revision, ApiError>,
+) -> Result<T, ApiError> {
+    let bytes = collect(BYTES_MAX as usize, body).await?.ok_or(Limit::Bytes)?;
+    let work = move || {
+        Footprint::of_json(&bytes).check()?;
+        limits::check(&revision_of(&bytes)?, 1)?;
+        parse(&bytes)
+    };
+    let parsed = tokio::task::spawn_blocking(work).await;
+    parsed.map_err(|error| ApiError::cluster(format!("bug: cannot parse the request: {error}")))?
+}
+
+/// Returns the bytes of a body, or `None` if it has more than `limit`.
+async fn collect(limit: usize, body: Body) -> Result<Option<BytesMut>, ApiError> {
     let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::new());
     loop {
         let piece = timeout(READ, pieces.next()).await;
         match piece.map_err(|_| unread(&"timed out"))? {
-            None => break,
+            None => return Ok(Some(bytes)),
             Some(Ok(piece)) if bytes.len() + piece.len() <= limit => {
                 bytes.extend_from_slice(&piece);
             }
-            Some(Ok(_)) => return Err(unread(&"too large")),
+            Some(Ok(_)) => return Ok(None),
             Some(Err(error)) => return Err(unread(&error)),
         }
     }
-    serde_json::from_slice(&bytes)
+}
+
+pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(bytes)
         .map_err(|error| ApiError::user(format!("invalid request: {error}")))
+}
+
+fn too_large(limit: usize) -> ApiError {
+    unread(&format!("too large, the limit is {} MiB", limit >> 20))
+}
+
+fn unread(why: &dyn std::fmt::Display) -> ApiError {
+    ApiError::user(format!("cannot read the request: {why}"))
 }
 
 pub(super) fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {

@@ -7,7 +7,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 
 use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
-use crate::api::Named;
+use crate::api::{GitRequest, Named, secrets};
 use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -16,7 +16,9 @@ pub(super) fn routes() -> Vec<Route> {
         // Agents apply the Compose file of a repository with their own rights, so only operators may choose one.
         Route::new(Access::Change, "/v1/git/plan", post(plan)),
         Route::new(Access::Change, "/v1/git/set", post(set)),
-        Route::new(Access::Change, "/v1/git/remove", post(remove)),
+        Route::new(Access::ManageNamed, "/v1/git/confined/plan", post(plan_confined)),
+        Route::new(Access::ManageNamed, "/v1/git/confined/set", post(set_confined)),
+        Route::new(Access::ManageNamed, "/v1/git/remove", post(remove)),
         Route::new(Access::LookApp, "/v1/apps/{app}/git", get(one)),
         Route::new(Access::ChangeApp, "/v1/apps/{app}/git/approve", post(approve)),
         Route::new(Access::ChangeApp, "/v1/apps/{app}/git/sync", post(sync)),
@@ -24,12 +26,18 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn all(State(s): Shared_, Extension(me): Me_) -> Response {
-    let all = s.backend.git_sources().await;
-    json(all.map(|all| all.into_iter().filter(|one| me.sees(&one.app)).collect::<Vec<_>>()))
+    json(s.backend.git_sources().await.map(|mut all| {
+        all.retain(|one| me.sees(&one.app));
+        all.iter_mut().for_each(|one| secrets::git(&me, one));
+        all
+    }))
 }
 
-async fn one(State(s): Shared_, Path(app): Path<String>) -> Response {
-    json(s.backend.git_source(&AppName::new(app)).await)
+async fn one(State(s): Shared_, Extension(me): Me_, Path(app): Path<String>) -> Response {
+    json(s.backend.git_source(&AppName::new(app)).await.map(|mut view| {
+        secrets::git(&me, &mut view);
+        view
+    }))
 }
 
 async fn plan(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
@@ -38,6 +46,18 @@ async fn plan(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Respon
 
 async fn set(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
     with_body(body, async |request| s.backend.set_git(&asker, request).await).await
+}
+
+async fn plan_confined(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.plan_git(&asker, confined(request)).await).await
+}
+
+async fn set_confined(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.set_git(&asker, confined(request)).await).await
+}
+
+fn confined(request: GitRequest) -> GitRequest {
+    GitRequest { confined: true, ..request }
 }
 
 async fn remove(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {

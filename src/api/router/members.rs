@@ -10,19 +10,23 @@ use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use futures_util::{StreamExt, future, stream};
+use futures_util::{StreamExt, TryStreamExt, future, stream};
+use serde::Deserialize;
 
-use super::bodies::{json, stream_with_body, with_body};
+use super::bodies::{json, parse, read_up_to, read_with_revision, stream_with_body, with_body};
 use super::{Asker_, Me_, Shared, Shared_};
+use crate::api::access::with_similar_app;
 use crate::api::{
     ApiError, Asker, Backend, EventsQuery, ForgetRun, LogsQuery, PlanQuery, StartRun,
     SubmitRequest, Told, secrets,
 };
 use crate::docker::BoxStream;
-use crate::model::{AppName, ProjectRole, SealedRevision};
+use crate::model::{AppName, ProjectRole, Revision, SealedRevision};
 
 /// Interval at which the roles of a member with an open stream are checked.
 const RECHECK: Duration = Duration::from_secs(1);
+/// Maximum size of a request for a run in bytes. Its options become part of the plan, which every host stores.
+const RUN_MAX: usize = 1024 * 1024;
 
 /// The roles that a stream requires.
 pub(super) type Needed = BTreeMap<AppName, ProjectRole>;
@@ -83,6 +87,7 @@ impl Watch {
 pub(super) async fn apps(State(shared): Shared_, Extension(me): Me_) -> Response {
     json(shared.backend.apps().await.map(|mut apps| {
         apps.retain(|one| me.sees(&one.app));
+        apps.iter_mut().for_each(|one| secrets::summary(&me, one));
         apps
     }))
 }
@@ -102,16 +107,24 @@ pub(super) async fn plan(
     body: Body,
 ) -> Response {
     let query = query.map(|Query(query)| query).unwrap_or_default();
-    with_body(body, async |revision: SealedRevision| {
+    let plan = async {
+        let revision: SealedRevision = read_with_revision(body, parse).await?;
         me.require(&revision.app, ProjectRole::Viewer)?;
-        let current = match secrets::are_hidden_from(&me, &revision.app) {
-            true => shared.backend.revision(&revision.app).await.ok(),
-            false => None,
-        };
-        let revision = secrets::put_back(revision, current.as_ref());
-        shared.backend.plan(&asker, revision, query).await
-    })
-    .await
+        if !secrets::are_hidden_from(&me, &revision.app) {
+            return shared.backend.plan(&asker, revision, query).await;
+        }
+        let current = shared.backend.revision(&revision.app).await.ok();
+        let revision = secrets::without_guesses(&revision, current.as_ref());
+        let plan = shared.backend.plan(&asker, revision, query).await?;
+        Ok(secrets::plan(plan, current.as_ref()))
+    };
+    json(plan.await)
+}
+
+/// The part of a [`SubmitRequest`] that has limits.
+#[derive(Deserialize)]
+struct Unsealed {
+    revision: Revision,
 }
 
 pub(super) async fn submit(
@@ -120,11 +133,13 @@ pub(super) async fn submit(
     Extension(me): Me_,
     body: Body,
 ) -> Response {
-    with_body(body, async |request: SubmitRequest| {
+    let submit = async {
+        let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
+        let request: SubmitRequest = read_with_revision(body, revision_of).await?;
         me.require_submit(&request.revision)?;
         shared.backend.submit(&asker, request).await
-    })
-    .await
+    };
+    json(submit.await)
 }
 
 pub(super) async fn start_run(
@@ -133,11 +148,12 @@ pub(super) async fn start_run(
     Extension(me): Me_,
     body: Body,
 ) -> Response {
-    with_body(body, async |request: StartRun| {
+    let start = async {
+        let request: StartRun = read_up_to(RUN_MAX, body).await?;
         me.require(&request.app, ProjectRole::Deployer)?;
         shared.backend.start_run(&asker, request).await
-    })
-    .await
+    };
+    json(start.await)
 }
 
 pub(super) async fn forget_run(
@@ -162,7 +178,11 @@ pub(super) async fn logs(
     let lines = async |query: LogsQuery| {
         me.require(&query.app, ProjectRole::Viewer)?;
         let needed = Needed::from([(query.app.clone(), ProjectRole::Viewer)]);
-        Ok(while_allowed(&shared, &asker, needed, shared.backend.logs(query).await?))
+        let app = query.app.clone();
+        match shared.backend.logs(query).await {
+            Ok(lines) => Ok(while_allowed(&shared, &asker, needed, lines)),
+            Err(error) => Err(with_similar_app(error, &app, &me, &*shared.backend).await),
+        }
     };
     stream_with_body(body, lines, shared.stop.clone()).await
 }
@@ -188,6 +208,12 @@ pub(super) async fn events(
                 }
                 Ok(Told::Line(_) | Told::Host(_)) | Err(_) => true,
             })
+        });
+        let events = events.map_ok(move |mut item| {
+            if let Told::Line(event) = &mut item {
+                secrets::event(&me, event);
+            }
+            item
         });
         Ok(while_allowed(&shared, &asker, needed, Box::pin(events)))
     };

@@ -36,7 +36,7 @@ mod tests {
             Access::Change => "change",
             Access::LookApp => "viewer",
             Access::ChangeApp | Access::ChangeNamed => "deployer",
-            Access::ManageApp => "admin",
+            Access::ManageApp | Access::ManageNamed => "admin",
             Access::Own => "own",
             Access::Here => "host",
         }

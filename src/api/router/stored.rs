@@ -6,7 +6,8 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use serde::Deserialize;
 
-use super::{Asker_, Shared_, json, with_body};
+use super::{Asker_, Me_, Shared_, json, with_body};
+use crate::api::secrets;
 use crate::model::StoredKind;
 
 #[derive(Deserialize)]
@@ -16,10 +17,15 @@ pub(super) struct Which {
     all: bool,
 }
 
-pub(super) async fn all(State(shared): Shared_, Query(which): Query<Which>) -> Response {
+pub(super) async fn all(
+    State(shared): Shared_,
+    Extension(me): Me_,
+    Query(which): Query<Which>,
+) -> Response {
     let stored = shared.backend.stored().await;
     json(stored.map(|mut stored| {
         stored.retain(|one| which.all || one.name.kind != StoredKind::Login);
+        stored.iter_mut().for_each(|one| secrets::stored(&me, one));
         stored
     }))
 }

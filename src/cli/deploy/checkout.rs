@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 
 use crate::api::client::Client;
 use crate::api::{Advice, ApiError, CheckoutDone, CheckoutJob, GitPlan, GitProject};
@@ -11,9 +11,10 @@ use crate::cli::apply::{self, Wait};
 use crate::cli::args::{CheckoutArgs, ProjectArgs, ProjectRest};
 use crate::cli::errors::{CliError, Kind, Outcome};
 use crate::cli::wanted::{Manner, Selection, Wanted};
-use crate::cli::{Context, printer, up};
+use crate::cli::{Context, printer, project, up};
 use crate::compose::has_project;
-use crate::model::{MountSource, Revision, clean_path, relative_to};
+use crate::model::{AppName, MountSource, Revision, clean_path, relative_to};
+use crate::translate::{Build, BuildContext};
 
 /// Maximum number of changes or notes in the result. The agent stores it on every host.
 const LISTED_MAX: usize = 50;
@@ -31,10 +32,19 @@ pub(super) async fn run(context: &Context) -> Result<Outcome, CliError> {
 }
 
 async fn carry_out(job: CheckoutJob, context: &Context) -> Result<CheckoutDone, CliError> {
+    if let Some(jail) = &job.jail {
+        enter(jail)?;
+        if job.app.is_none() {
+            return only_name(&job);
+        }
+    }
     let client = context.client();
     // Warnings go to standard error, where the agent collects them.
     let mut wanted = Wanted::load(Selection::default(), project(&job)?, "up", context)?;
     check_mounts(&wanted.translation.revision, &job.root)?;
+    if job.jail.is_some() {
+        check_builds(&wanted.translation.builds)?;
+    }
     hide_local_files(&mut wanted, &client).await?;
     let (preview, _) = wanted.preview(&client, &Manner::default()).await?;
     apply::refused(&preview)?;
@@ -53,6 +63,33 @@ async fn carry_out(job: CheckoutJob, context: &Context) -> Result<CheckoutDone, 
     // Without progress, the error of a failed build contains its last lines.
     let applied = up::apply_project(wanted, &command, Wait::No, &context.silent()).await?;
     Ok(CheckoutDone { plan, submitted: Some(applied.submitted) })
+}
+
+/// Makes a folder the root of the file system. No path or link in the repository can then lead to a file of the host,
+/// whichever key names it.
+fn enter(jail: &Path) -> Result<(), CliError> {
+    chroot(jail).and_then(|()| chdir("/")).map_err(|error| {
+        CliError::cluster(format!("cannot confine the checkout: {error}"))
+            .hint("give the agent the capability `CAP_SYS_CHROOT`")
+    })
+}
+
+/// Returns an empty plan with the name of the Compose project.
+fn only_name(job: &CheckoutJob) -> Result<CheckoutDone, CliError> {
+    let app = AppName::new(project::load(&project(job)?, &[], None)?.project.name);
+    let plan = GitPlan { app, from: None, changes: Vec::new(), more_changes: 0, notes: Vec::new() };
+    Ok(CheckoutDone { plan, submitted: None })
+}
+
+/// Refuses builds that need Git or OpenSSH, which a jail does not have.
+fn check_builds(builds: &[Build]) -> Result<(), CliError> {
+    let is_url = |context: &BuildContext| matches!(context, BuildContext::Address(address) if !address.starts_with("docker-image:"));
+    let needs_program = |build: &&Build| {
+        !build.ssh.is_empty() || build.contexts.values().chain([&build.context]).any(is_url)
+    };
+    let Some(Build { service, .. }) = builds.iter().find(needs_program) else { return Ok(()) };
+    let words = format!("a confined source cannot build `{service}` with `ssh` or from a URL");
+    Err(CliError::user(words).hint("build the image elsewhere and push it to a registry"))
 }
 
 /// Returns the options that select the project in the checkout.

@@ -9,7 +9,9 @@ use sha2::{Digest, Sha256};
 use super::status;
 use super::wait::{WaitArgs, failure, how_to_look};
 use crate::api::client::{Client, ClientError};
-use crate::api::{GitCredential, GitPlan, GitPreview, GitProject, GitRequest, short_commit};
+use crate::api::{
+    ErrorKind, GitCredential, GitPlan, GitPreview, GitProject, GitRequest, short_commit,
+};
 use crate::cli::args::{self, ProjectArgs, ProjectRest};
 use crate::cli::errors::{CliError, Kind, Outcome};
 use crate::cli::{Context, stored, terminal, text_file};
@@ -19,7 +21,7 @@ use crate::model::AppName;
 ///
 /// Shows the plan of the newest commit, stores the settings, and waits until the commit runs. Paths
 /// of Compose files and env files are relative to `--path`. Everybody who can push to the branch
-/// can run containers on the cluster, unless you use `--approve`.
+/// has the rights of an operator, unless you use `--confined` or `--approve`.
 #[derive(Debug, clap::Args)]
 pub(super) struct GitArgs {
     /// The repository: `https://HOST/PATH`, `git@HOST:PATH`, or on a host also an absolute path
@@ -36,6 +38,9 @@ pub(super) struct GitArgs {
     /// Deploy a commit only after `muster deploy approve`
     #[arg(long)]
     approve: bool,
+    /// Deploy with the rights of a member of the project. Admins of a project may use this
+    #[arg(long)]
+    confined: bool,
     /// Variable for the Compose file; without a value, that of this shell. Can be repeated
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     env: Vec<(String, String)>,
@@ -54,7 +59,7 @@ pub(super) struct GitArgs {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before changing an app that follows no branch yet
+    /// Do not ask before changing an app that follows no branch yet, or dropping `--confined`
     #[arg(short = 'y', long)]
     yes: bool,
     #[command(flatten)]
@@ -74,6 +79,11 @@ pub(super) async fn run(
     context.printer.say("fetching the newest commit");
     let preview = client.plan_git(&request).await.map_err(|error| match error {
         ClientError::Refused(error) if error.message.contains('\n') => failure(&error.message),
+        ClientError::Refused(error)
+            if error.kind == ErrorKind::Forbidden && !args.confined && !is_path(&args.url) =>
+        {
+            error.hint("ask an operator; admins of a project can add `--confined`").into()
+        }
         error => error.into(),
     })?;
     if args.dry_run && context.json {
@@ -93,6 +103,13 @@ pub(super) async fn run(
         terminal::confirm(args.yes, &context.printer).await?;
     }
     let app = plan.app;
+    if !args.confined && client.git_source(&app).await.is_ok_and(|source| source.confined) {
+        context.printer.say(&format!(
+            "the source of app `{app}` is confined; without `--confined`, it gets the rights of an \
+             operator"
+        ));
+        terminal::confirm(args.yes, &context.printer).await?;
+    }
     context.if_interrupted(how_to_look(&app));
     let known_hosts = request.known_hosts.clone().or(known_hosts);
     let request =
@@ -129,6 +146,7 @@ impl GitArgs {
             },
             every_seconds: Some(self.every.as_secs()),
             approve: self.approve,
+            confined: self.confined,
             credential: self.credential(context).await?,
             known_hosts: self.known_hosts.as_deref().map(text_file::read).transpose()?,
         })
@@ -158,6 +176,11 @@ async fn takes_over(plan: &GitPlan, client: &Client) -> Result<bool, CliError> {
     }
     let is_running = client.apps().await?.iter().any(|one| one.app == plan.app);
     Ok(is_running && !client.git_sources().await?.iter().any(|one| one.app == plan.app))
+}
+
+/// Returns true for a repository on a host's disk, which no role may choose from elsewhere.
+fn is_path(url: &str) -> bool {
+    url.starts_with('/') || url.starts_with("file:")
 }
 
 /// Parses `NAME=VALUE`, or `NAME` with the value from the environment.

@@ -96,6 +96,7 @@ fn fields(view: &GitView) -> Vec<(&'static str, String)> {
         ("url", view.url.clone()),
         ("branch", view.branch.clone()),
         ("path", view.path.clone()),
+        ("rights", if view.confined { "confined to the project" } else { "" }.to_owned()),
         ("polled", format!("every {every:#} by {}{checked}", view.host)),
         ("running", show::or_dash(&commit(&view.running_commit, &view.running_subject))),
         ("approver", view.approved_by.clone().unwrap_or_default()),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::compose::{LoadOptions, load};
 use crate::logic::testing::{Cluster, app, bind};
-use crate::model::{Extras, FileSpec, SealedRevision, WallSeconds};
+use crate::model::{Deployment, Extras, FileSpec, MountSource, SealedRevision, WallSeconds};
 use crate::translate::{Context, translate};
 
 /// Translates a file whose service `web` has `keys`, followed by `rest` at the top level.
@@ -96,6 +96,7 @@ fn what_belongs_to_others_is_refused() {
         (mounts, "volumes: {data: {name: shop_taken}}", "the volume `shop_taken`, whose name"),
         (mounts, "volumes: {data: {name: 'shop_{{.Task.Slot}}'}}", "whose name is outside"),
         (mounts, "volumes: {data: {name: 'shop_a{{.Task.Slot}}'}}", ""),
+        (mounts, "volumes: {data: {name: 'shop_a/../b'}}", "whose name is invalid"),
         (mounts, "volumes: {data: {driver_opts: {type: nfs, device: ':/x'}}}", "with the driver"),
         ("volumes: [eu_data:/a]", "volumes: {eu_data: }", "the volume `shop_eu_data`"),
         ("networks: [a]", "networks: {a: {external: true}}", "the external network `a`"),
@@ -125,13 +126,22 @@ fn a_volume_cannot_stand_for_a_host_path() {
 
 #[test]
 fn agents_only_send_requests_to_services_of_the_app() {
-    let rule = |url| {
+    let rule = |url: &str| {
         format!(
             "x-autoscale: {{max: 3, metrics: [{{prometheus: '{url}', name: n, per_replica: 5}}]}}"
         )
     };
     check(&shared(), &rule("http://web:9090/metrics"), "", "");
     check(&shared(), &rule("http://example.org/metrics"), "", "which agents would request");
+    for name in ["localhost", "127.0.0.1", "0x7f000001", "192.0.2.1"] {
+        let (url, service) = (format!("http://{name}:9911/"), format!("  '{name}': {{image: a}}"));
+        let auth = format!("x-ingress: {{host: a.test, forward_auth: '{url}'}}");
+        for keys in [rule(&url), auth] {
+            check(&shared(), &keys, &service, "which agents would request");
+        }
+    }
+    check(&shared(), "dns: 169.254.169.254", "", "the DNS server `169.254.169.254`");
+    check(&shared(), "", "  api: {image: 'localhost:5000/a'}", "the registry `localhost:5000`");
 }
 
 #[test]
@@ -209,4 +219,96 @@ fn a_project_only_builds_images_with_its_own_name() {
         assert!(!neighbors.owns_image(reference), "{reference}");
     }
     assert!(neighbors.use_image("docker.io/library/nginx:latest"));
+}
+
+#[test]
+fn paths_and_networks_that_only_a_client_of_the_api_can_send_are_refused() {
+    let check_changed = |change: &dyn Fn(&mut Deployment), words: &str| {
+        let keys = "volumes: [data:/a], x-health: {ready: {tcp: {port: 80}}}";
+        let mut asked = file("shop", keys, "volumes: {data: }");
+        change(asked.deployments.get_mut(&"web".into()).unwrap());
+        let found = messages(&shared(), &asked).join("\n");
+        assert!(found.contains(words) && found.is_empty() == words.is_empty(), "{words}: {found}");
+    };
+    for (path, words) in
+        [("a/../b", ""), ("../..", "subpath"), ("a/../../b", "subpath"), ("/etc", "subpath")]
+    {
+        let (name, subpath) = ("data".to_owned(), Some(path.to_owned()));
+        let source = MountSource::Volume { name, nocopy: false, subpath };
+        check_changed(&|web| web.container.mounts[0].source = source.clone(), words);
+    }
+    let file = serde_json::json!({"target": "../../a", "mount": "..", "content": "", "mode": 0});
+    let file: FileSpec = serde_json::from_value(file).unwrap();
+    check_changed(&|web| web.container.files.push(file.clone()), "irregular path");
+    check_changed(&|web| web.networks.clear(), "Docker's own network");
+    check_changed(&|web| web.joins = Some("gone".into()), "Docker's own network");
+    check_changed(&|web| web.container.network_mode = Some("none".into()), "without a network");
+    check_changed(&|web| web.name_servers.push([127, 0, 0, 1].into()), "the DNS server");
+}
+
+/// A locked service behind an allow list and a login, and the rest of its file.
+const GUARDED: (&str, &str) = (
+    "cap_add: [NET_ADMIN], networks: [private], x-ingress: {host: a.test, port: 80, \
+     allow: [192.0.2.0/24], forward_auth: 'http://login:80/'}",
+    "  login: {image: a}\n  api: {image: b}\nnetworks: {private: {internal: true}}",
+);
+
+#[test]
+fn a_locked_service_cannot_be_opened() {
+    let (mut cluster, (keys, rest)) = (shared(), GUARDED);
+    cluster.submit(file("shop", keys, rest));
+    cluster.settle();
+    let locked = "may not change service `web`";
+    for more in [
+        "ports: ['8099:80']",
+        "container_name: other",
+        "restart: on-failure",
+        "depends_on: [api]",
+        "deploy: {mode: global}",
+        "x-autoscale: {max: 3, connections: 5}",
+    ] {
+        check(&cluster, &format!("{keys}, {more}"), rest, locked);
+    }
+    check(&cluster, &keys.replace("allow: [192.0.2.0/24], ", ""), rest, locked);
+    let metric = "x-autoscale: {max: 2, metrics: [{json: 'http://web/', path: n, per_replica: 1}]}";
+    for (old, new, words) in [
+        ("image: b", "image: c, x-ingress: b.test", ""),
+        ("internal: true", "internal: false", locked),
+        ("image: a", "image: c", "may not change service `login`"),
+        ("image: b", "image: b, networks: [private]", "the network `shop_private` of service"),
+        ("image: b", "image: b, x-ingress: a.test/admin", "the host name `a.test` of service"),
+        ("image: b", "image: b, hostname: WEB", "the name `web` of service `web`"),
+        ("image: b", "image: b, hostname: login", "`api` with the `forward_auth` requests"),
+        ("image: b", &format!("image: b, {metric}"), "a URL of service `web`"),
+        (
+            "b}\nnetworks: {",
+            "b, networks: [a]}\nnetworks: {a: {name: shop_private}, ",
+            "`shop_private` of",
+        ),
+    ] {
+        let found = messages(&cluster, &file("shop", keys, &rest.replace(old, new))).join("\n");
+        assert!(found.contains(words) && found.is_empty() == words.is_empty(), "{new}: {found}");
+    }
+    let mut without_login = file("shop", keys, rest);
+    without_login.deployments.remove(&"login".into());
+    assert!(messages(&cluster, &without_login)[0].contains("may not remove `login`"));
+    assert!(check_console(&cluster.state, &app(), &"login".into()).is_err());
+}
+
+#[test]
+fn a_lock_covers_the_pod_the_schedule_and_the_rest_of_a_volume() {
+    let mut cluster = shared();
+    let mount = "volumes: [{type: volume, source: data, target: /a, volume: {subpath: public}}]";
+    let rest = format!(
+        "  vpn: {{image: a, privileged: true, network_mode: 'service:web', volumes: [data:/a]}}
+  api: {{image: a, {mount}}}
+jobs:
+  clean: {{image: a, privileged: true, triggers: {{schedule: ['0 3 * * *']}}}}
+volumes: {{data: }}"
+    );
+    cluster.submit(file("shop", "", &rest));
+    check(&cluster, "scale: 2", &rest, "");
+    check(&cluster, "ports: ['8099:80']", &rest, "may not change service `web`");
+    check(&cluster, "", &rest.replace("0 3", "* *"), "may not change service `clean`");
+    check(&cluster, "", &rest.replace("public", "."), "write access to the volume `shop_data`");
 }

@@ -59,6 +59,9 @@ const IN_PROJECT: &[(&str, ProjectRole)] = &[
 /// Routes for the deployers of any project. The agent checks the name of the image.
 const FOR_IMAGES: [&str; 3] = ["/v1/build", "/v1/builds", "/v1/images/pull"];
 
+/// Routes for the admins of any project. The agent checks the app.
+const FOR_GIT: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", "/v1/git/remove"];
+
 /// Returns a request about `shop` that every route can read.
 fn body(path: &str) -> Value {
     match path {
@@ -102,6 +105,7 @@ async fn a_member_is_refused_by_every_route_that_is_not_open_to_its_role() {
             let needed = IN_PROJECT.iter().find(|(listed, _)| *listed == path);
             let may = OPEN.contains(&path)
                 || FOR_IMAGES.contains(&path) && role >= Deployer
+                || FOR_GIT.contains(&path) && role == Admin
                 || needed.is_some_and(|(_, needed)| app == "shop" && role >= *needed);
             assert_eq!(is_refused(&running, path).await, !may, "{path} for the {role} of {app}");
         }

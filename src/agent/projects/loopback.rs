@@ -1,0 +1,44 @@
+//! Recognizes addresses that only a host itself can reach. Agents must not connect to them on behalf of a member. Pure.
+
+use std::net::IpAddr;
+
+use url::Host;
+
+/// Returns true for the loopback, and for link-local addresses such as that of a cloud's metadata service.
+pub(in crate::agent) fn is_host_only(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => v4.is_loopback() || v4.is_unspecified() || v4.is_link_local(),
+        IpAddr::V6(v6) => v6.is_loopback() || v6.is_unspecified() || v6.is_unicast_link_local(),
+    }
+}
+
+/// Returns the address that a host name stands for without any lookup: it is a literal in any notation, or a name of the
+/// loopback.
+pub(super) fn fixed_address(host: &str) -> Option<IpAddr> {
+    match Host::parse(host).ok()? {
+        Host::Ipv4(address) => Some(address.into()),
+        Host::Ipv6(address) => Some(address.into()),
+        Host::Domain(name) => {
+            let name = name.trim_end_matches('.').trim_end_matches(".localdomain");
+            let last = name.rsplit('.').next()?;
+            let is_loopback = ["localhost", "ip6-localhost", "ip6-loopback"].contains(&last);
+            is_loopback.then_some([127, 0, 0, 1].into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loopback_has_many_spellings() {
+        let is_it = |host: &str| fixed_address(host).is_some_and(is_host_only);
+        for host in ["localhost", "a.LOCALHOST.", "127.1", "2130706433", "0", "[::ffff:7f00:1]"] {
+            assert!(is_it(host), "{host}");
+        }
+        for host in ["web", "localhost.example.org", "192.0.2.1"] {
+            assert!(!is_it(host), "{host}");
+        }
+    }
+}
