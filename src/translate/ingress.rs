@@ -6,6 +6,7 @@
 
 pub mod fuzzing;
 
+mod budget;
 mod caddy;
 mod cluster;
 mod conditions;
@@ -23,10 +24,12 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use self::budget::Budget;
 use self::traefik::Traefik;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, Service};
 use muster_core::model::Route;
+use muster_core::model::limits::Limit;
 
 pub(super) use cluster::add;
 pub use values::is_host;
@@ -54,6 +57,7 @@ pub struct Reader<'a> {
     caddy: caddy::Guards,
     /// Names by which services find each other.
     names: BTreeSet<&'a str>,
+    budget: Budget,
 }
 
 impl<'a> Reader<'a> {
@@ -65,7 +69,9 @@ impl<'a> Reader<'a> {
             others.chain([key.as_str()])
         });
         let names = names.collect();
-        Self { traefik: Traefik::of(project, &names), caddy: caddy::Guards::of(project), names }
+        let budget = Budget::default();
+        let traefik = Traefik::of(project, &names, &budget);
+        Self { traefik, caddy: caddy::Guards::of(project), names, budget }
     }
 
     /// Returns the addresses of the service at `path`, such as `services.web`. Notes mistakes as refused, and labels
@@ -78,13 +84,20 @@ impl<'a> Reader<'a> {
         let at = |prefix| format!("{path}.{}", labels::place(service, prefix));
         let mut remarks = Remarks { path: at("traefik."), notes };
         let n_notes = remarks.notes.all().len();
-        let found = self.traefik.read(service, &self.names, &mut remarks);
+        let mut found = self.traefik.read(service, &self.names, &self.budget, &mut remarks);
         // Labels for both describe the same addresses, and one of them could protect less.
-        if !found.is_empty() || remarks.notes.all().len() > n_notes {
-            return found;
+        if found.is_empty() && remarks.notes.all().len() == n_notes {
+            remarks.path = at("caddy");
+            let shared = (&self.caddy, &self.budget);
+            found =
+                caddy::read((path, service), shared, &self.names, &mut remarks).unwrap_or_default();
         }
-        remarks.path = at("caddy");
-        caddy::read((path, service), &self.caddy, &self.names, &mut remarks)
+        if self.budget.is_exceeded() {
+            let (path, limit) = ("services".to_owned(), Limit::ExpandedLabels);
+            notes.add(path, Verdict::Refused, limit.to_string(), limit.hint());
+            found.clear();
+        }
+        found
     }
 }
 

@@ -252,8 +252,8 @@ fn of_volume_names(revision: &Revision) -> Vec<Claim> {
 
 /// Identifies the requests that a route gets on each of its hosts.
 pub(super) fn route_share(route: &Route) -> String {
-    let Route { hosts, port, upstream, filters, origin, .. } = Route::default();
-    format!("{:?}", Route { hosts, port, upstream, filters, origin, ..route.clone() })
+    let Route { hosts, port, upstream, filters, .. } = Route::default();
+    format!("{:?}", Route { hosts, port, upstream, filters, ..route.clone() })
 }
 
 /// Returns the URLs that agents request from the host's network for a service.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::HIDDEN;
-use crate::model::{Filters, ForwardAuth, Route};
+use crate::model::{Filters, ForwardAuth, Matcher, ProxyRule, Route};
 
 /// Fields of a route that viewers see, besides `filters`.
 const PUBLIC_FIELDS: [&str; 7] =
@@ -27,7 +27,9 @@ const PUBLIC_FILTERS: [&str; 10] = [
 
 /// Returns a route without credentials. It still shows which users, headers and server it has.
 pub(super) fn redacted_route(route: &Route) -> Route {
-    let mut json = serde_json::to_value(route).expect("a route contains only strings and numbers");
+    let without_rule = Route { rule: None, ..route.clone() };
+    let mut json =
+        serde_json::to_value(without_rule).expect("a route contains only strings and numbers");
     if let Value::Object(fields) = &mut json {
         fields.retain(|key, _| key == "filters" || PUBLIC_FIELDS.contains(&key.as_str()));
         if let Some(Value::Object(filters)) = fields.get_mut("filters") {
@@ -35,6 +37,16 @@ pub(super) fn redacted_route(route: &Route) -> Route {
         }
     }
     let mut shown: Route = serde_json::from_value(json).unwrap_or_default();
+    shown.rule = route.rule.as_ref().map(|rule| {
+        let hide = |it: Matcher| {
+            if it.tests_values() { Matcher::PathRegex(HIDDEN.to_owned()) } else { it }
+        };
+        ProxyRule {
+            rank: rule.rank,
+            matcher: rule.matcher.clone().map(hide),
+            redirects: Vec::new(),
+        }
+    });
     let Filters { users, forward_auth, request_headers, response_headers, .. } = &route.filters;
     let user = |line: &String| format!("{}:{HIDDEN}", line.split_once(':').map_or("", |one| one.0));
     let names = |headers: &BTreeMap<String, String>| {
@@ -123,6 +135,19 @@ mod tests {
             let setting = format!("pre_start.0.container.labels.{key}");
             assert_eq!(is_in_setting(&setting, value), is_hidden, "{setting}");
         }
+    }
+
+    #[test]
+    fn rule_is_shown_without_the_values_that_it_tests() {
+        let route = |matcher| {
+            let rule = Some(ProxyRule { matcher: Some(matcher), ..ProxyRule::default() });
+            Route { hosts: ["a.test".to_owned()].into(), rule, ..Route::default() }
+        };
+        let public = route(Matcher::Method("GET".to_owned()));
+        assert_eq!(redacted_route(&public), public);
+        let shown =
+            redacted_route(&route(Matcher::Header("token".to_owned(), "hunter2".to_owned())));
+        assert!(shown.hosts == public.hosts && !format!("{shown:?}").contains("hunter2"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ mod footprint;
 use std::ops::RangeInclusive;
 
 pub use self::footprint::Footprint;
-use super::{Deployment, Replicas, Revision, ServiceName};
+use super::{Deployment, Matcher, Replicas, Revision, ServiceName};
 
 /// Maximum size of an app as JSON, in which the content of files is in base64.
 pub const BYTES_MAX: u64 = 64 << 20;
@@ -38,6 +38,10 @@ pub const REPLICA_MOUNTS_MAX: u64 = 50_000;
 pub const PORTS_MAX: u64 = 100_000;
 /// Maximum number of web addresses, counted for each host name and path.
 pub const ADDRESSES_MAX: u64 = 50_000;
+/// Maximum number of regular expressions in routes. The ingress of each host compiles them.
+pub const REGEXES_MAX: u64 = 2_000;
+/// Maximum size of the labels for Traefik and Caddy, counted for each host name and router that they apply to.
+pub const EXPANDED_LABELS_MAX: u64 = 16 << 20;
 /// Maximum number of schedules of all jobs. Every plan evaluates them.
 pub const SCHEDULES_MAX: u64 = 1_000;
 /// Maximum number of autoscaling rules of a service. Each is queried every few seconds.
@@ -83,6 +87,10 @@ pub enum Limit {
     Ports,
     #[error("an app can have at most {ADDRESSES_MAX} web addresses")]
     Addresses,
+    #[error("the web addresses of an app can have at most {REGEXES_MAX} regular expressions")]
+    Regexes,
+    #[error("labels for proxies can expand to at most {} MiB of routes", EXPANDED_LABELS_MAX >> 20)]
+    ExpandedLabels,
     #[error("the jobs of an app can have at most {SCHEDULES_MAX} schedules")]
     Schedules,
     #[error("autoscaling can have at most {SCALE_RULES_MAX} rules, and an interval of 1 s to 1 h")]
@@ -115,6 +123,8 @@ impl Limit {
             | Self::Networks
             | Self::Ports
             | Self::Addresses
+            | Self::Regexes
+            | Self::ExpandedLabels
             | Self::Schedules => "split the app",
         }
     }
@@ -194,6 +204,7 @@ struct Totals {
     replicas: u64,
     ports: u64,
     addresses: u64,
+    regexes: u64,
     replica_mounts: u64,
     expanded: u64,
     expanded_files: u64,
@@ -219,6 +230,9 @@ impl Totals {
         for route in &deployment.routes {
             let (n_hosts, n_paths) = (route.hosts.len() as u64, route.paths.len().max(1) as u64);
             grow(&mut self.addresses, n_hosts * n_paths, Limit::Addresses, ADDRESSES_MAX)?;
+            let n_redirects = route.rule.as_ref().map_or(0, |rule| rule.redirects.len() as u64);
+            let n_regexes = n_redirects + route.matcher().map_or(0, Matcher::n_regexes);
+            grow(&mut self.regexes, n_regexes, Limit::Regexes, REGEXES_MAX)?;
             let bytes = n_hosts * Footprint::of(&route.paths).bytes
                 + n_paths * Footprint::of(&route.hosts).bytes;
             grow(&mut self.expanded, bytes, Limit::Expanded, EXPANDED_MAX)?;

@@ -72,6 +72,36 @@ impl Matcher {
         *self == Self::constant(is_match)
     }
 
+    /// Returns the number of its regular expressions.
+    pub fn n_regexes(&self) -> u64 {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().map(Self::n_regexes).sum(),
+            Self::Not(inner) => inner.n_regexes(),
+            Self::HostRegex(_) | Self::PathRegex(_) | Self::Header(..) | Self::Query(..) => 1,
+            Self::Host(_)
+            | Self::Path(_)
+            | Self::PathPrefix(_)
+            | Self::Method(_)
+            | Self::Client(_) => 0,
+        }
+    }
+
+    /// Returns true if it tests the value of a header or query parameter, which may be a credential.
+    pub fn tests_values(&self) -> bool {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(Self::tests_values),
+            Self::Not(inner) => inner.tests_values(),
+            Self::Header(..) | Self::Query(..) => true,
+            Self::Host(_)
+            | Self::HostRegex(_)
+            | Self::Path(_)
+            | Self::PathPrefix(_)
+            | Self::PathRegex(_)
+            | Self::Method(_)
+            | Self::Client(_) => false,
+        }
+    }
+
     /// Returns true if it depends on nothing but the host name.
     pub fn is_about_hosts(&self) -> bool {
         match self {

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::flow::{Flow, Outcome};
 use self::syntax::{Directive, name, parse, sites};
 use super::super::verdict::Verdict;
+use super::budget::Budget;
 use super::conditions::{self, for_host, group_by_hosts, is_impossible};
 use super::values::is_host;
 use super::{Address, REMEDY, Remarks};
@@ -57,22 +58,24 @@ impl Guards {
     }
 }
 
-/// Returns the addresses of the service at `path`.
+/// Returns the addresses of the service at `path`, or `None` if the budget is exceeded.
 pub(super) fn read(
     (path, service): (&str, &Service),
-    guards: &Guards,
+    (guards, budget): (&Guards, &Budget),
     names: &BTreeSet<&str>,
     remarks: &mut Remarks<'_>,
-) -> Vec<Address> {
+) -> Option<Vec<Address>> {
     let mut found = Vec::new();
     for (id, site) in sites(&parse(service)) {
         let hosts = hosts(site);
-        let Outcome { branches, mut problems, lost } = Flow::run(site, names);
+        let Outcome { branches, mut problems, lost } = Flow::run(site, names, budget);
         let obstacle =
             hosts.problem.clone().or_else(|| guards.conflict(&format!("{path}.{id}"), &hosts));
         let mut routes = Vec::new();
         for branch in branches {
             for (tls, host) in &hosts.all {
+                budget.spend_on_matcher(&branch.condition)?;
+                budget.spend_on(&branch.route)?;
                 let matcher = for_host(&branch.condition, host);
                 if is_impossible(&matcher) {
                     continue;
@@ -96,7 +99,7 @@ pub(super) fn read(
         let address = |route: Route| Address { asks_for_tls: route.tls != RouteTls::Http, route };
         found.extend(group_by_hosts(routes).into_iter().map(address));
     }
-    found
+    Some(found)
 }
 
 /// Notes what a site loses.

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::budget::{Budget, REGEX_COST};
 use super::headers;
 use super::labels::{Options, is_on, list, objects};
 use super::rewrites::{Target, changes_any_path, redirect};
 use super::values::{is_path, is_token, is_user, network, problem_of_server};
 use muster_compose::project::Project;
+use muster_core::model::limits::Limit;
 use muster_core::model::{Filters, ForwardAuth, RegexRedirect};
 
 /// Maximum number of middlewares of a router. More means that a chain contains itself.
@@ -34,6 +36,7 @@ pub(super) struct Visit<'a> {
     pub(super) is_secure: bool,
     /// Names of services, for forward authentication.
     pub(super) names: &'a BTreeSet<&'a str>,
+    pub(super) budget: &'a Budget,
 }
 
 /// What middlewares do to requests.
@@ -98,6 +101,13 @@ impl<'a> Middlewares<'a> {
                 };
                 return Err(format!("its middleware `{name}` {reason}, and could protect it"));
             };
+            let n_regexes =
+                options.keys().filter(|option| option.ends_with(".regex")).count() as u64;
+            let is_affordable = visit
+                .budget
+                .spend(REGEX_COST * n_regexes)
+                .and_then(|()| visit.budget.spend_on(options));
+            is_affordable.ok_or_else(|| Limit::ExpandedLabels.to_string())?;
             let kinds = options.keys().map(|path| path.split('.').next().unwrap_or(path));
             for kind in kinds.collect::<BTreeSet<&str>>() {
                 if kind == "chain" {

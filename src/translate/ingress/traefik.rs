@@ -12,6 +12,7 @@ use self::entry::Entry;
 use self::router::{Context, Routed, passthrough};
 use self::services::Services;
 use super::super::verdict::Verdict;
+use super::budget::Budget;
 use super::labels::{self, Options, is_off, is_on, objects};
 use super::middlewares::Middlewares;
 use super::{Address, REMEDY, Remarks};
@@ -30,7 +31,7 @@ pub(super) struct Traefik<'a> {
 
 impl<'a> Traefik<'a> {
     /// Prepares for the services of a project, which find each other by `names`.
-    pub(super) fn of(project: &'a Project, names: &BTreeSet<&str>) -> Self {
+    pub(super) fn of(project: &'a Project, names: &BTreeSet<&str>, budget: &Budget) -> Self {
         let enabled = || project.services.values().filter(|service| !is_disabled(service));
         let routers = enabled().flat_map(|service| objects(service, HTTP_ROUTERS).into_values());
         let routers: Vec<Options<'_>> = routers.collect();
@@ -42,7 +43,7 @@ impl<'a> Traefik<'a> {
             plain_hosts: BTreeSet::new(),
         };
         // What a router has to close depends on what the others serve.
-        let routed = enabled().flat_map(|service| context.routers(service, names));
+        let routed = enabled().flat_map(|service| context.routers(service, names, budget));
         let routes = routed.flat_map(|(_, routed)| routed.addresses).map(|address| address.route);
         for route in routes.filter(|route| !route.is_closed()).collect::<Vec<_>>() {
             if route.tls == RouteTls::Http {
@@ -58,12 +59,13 @@ impl<'a> Traefik<'a> {
         &self,
         service: &Service,
         names: &BTreeSet<&str>,
+        budget: &Budget,
         remarks: &mut Remarks<'_>,
     ) -> Vec<Address> {
         if is_disabled(service) {
             return Vec::new();
         }
-        let http = self.context.routers(service, names);
+        let http = self.context.routers(service, names, budget);
         let (tcp, services) =
             (objects(service, "traefik.tcp.routers."), Services::of(service, "tcp"));
         if http.is_empty() && tcp.is_empty() {
@@ -86,10 +88,17 @@ impl<'a> Traefik<'a> {
 
 impl Context<'_> {
     /// Translates the HTTP routers of a service.
-    fn routers(&self, service: &Service, names: &BTreeSet<&str>) -> Vec<(String, Routed)> {
+    fn routers(
+        &self,
+        service: &Service,
+        names: &BTreeSet<&str>,
+        budget: &Budget,
+    ) -> Vec<(String, Routed)> {
         let services = Services::of(service, "http");
         let routers = objects(service, HTTP_ROUTERS).into_iter();
-        routers.map(|(name, options)| (name, self.router(&options, &services, names))).collect()
+        let router =
+            |(name, options)| Some((name, self.router(&options, &services, (names, budget))?));
+        routers.map_while(router).collect()
     }
 }
 

@@ -279,6 +279,22 @@ fn conditions_beyond_hosts_and_paths_become_a_matcher() {
 }
 
 #[test]
+fn labels_that_multiply_are_refused() {
+    let hosts: Vec<String> = (0..150).map(|n| format!("h{n}.de")).collect();
+    let rule = hosts.iter().map(|host| format!("Host(`{host}`)")).collect::<Vec<_>>().join("||");
+    let large = "x".repeat(200_000);
+    for labels in [
+        traefik(json!({"routers.r.rule": rule, "routers.r.middlewares": "m",
+            "middlewares.m.headers.customrequestheaders.A": large})),
+        json!({"caddy": hosts.join(" "), "caddy.reverse_proxy": "{{upstreams}}", "caddy.header.A": large}),
+    ] {
+        let (found, said) = lossy(labels);
+        let refusal = "refused services: labels for proxies can expand to at most 16 MiB of routes";
+        assert!(found.is_empty() && said.contains(&refusal.to_owned()), "{said:?}");
+    }
+}
+
+#[test]
 fn removeheader_keeps_the_password_from_the_container() {
     let labels =
         traefik(json!({"routers.r.middlewares": "pw", "middlewares.pw.basicauth.users": ANNA,

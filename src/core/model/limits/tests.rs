@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::logic::testing::{bind, deployment, revision};
-use crate::model::{Ask, Check, FileSpec, PathMatch, Route};
+use crate::model::{Ask, Check, FileSpec, PathMatch, ProxyRule, Route};
 
 /// Returns the limit that `n_services` copies of a changed deployment exceed on 100 hosts.
 fn exceeded(n_services: usize, change: impl Fn(&mut Deployment)) -> Option<Limit> {
@@ -55,6 +55,12 @@ fn other_counts_and_intervals_are_limited() {
         one.routes = vec![Route { hosts, paths, ..Route::default() }];
     };
     assert_eq!(exceeded(1, routes), Some(Limit::Addresses));
+    let regexes = |one: &mut Deployment| {
+        let matcher = Some(Matcher::Any(vec![Matcher::PathRegex("a".to_owned()); 1_001]));
+        let rule = Some(ProxyRule { matcher, ..ProxyRule::default() });
+        one.routes = vec![Route { rule, ..Route::default() }];
+    };
+    assert_eq!((exceeded(1, regexes), exceeded(2, regexes)), (None, Some(Limit::Regexes)));
     for interval_ms in [0, u64::MAX] {
         let check = Check {
             ask: Ask::Tcp { port: 80 },

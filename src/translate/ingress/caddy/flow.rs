@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::super::budget::Budget;
 use super::super::conditions::{self, all, is_impossible};
 use super::directives::{forward_auth, headers, proxy, redirect, users};
 use super::matchers::{Named, Selection};
@@ -13,8 +14,6 @@ use muster_core::model::{Filters, Matcher, Route};
 
 /// Maximum number of directives in a block, and of branches of a site.
 const BRANCHES_MAX: usize = 100;
-/// Maximum number of times that a directive is applied to a branch.
-const STEPS_MAX: usize = 5000;
 /// Directives without which a site works and is as safe.
 const OPTIONAL: [&str; 5] = ["handle_errors", "log", "log_skip", "metrics", "tracing"];
 /// Directives that let every request pass. Their matchers do not split requests.
@@ -61,7 +60,7 @@ pub(super) struct Flow<'n> {
     names: &'n BTreeSet<&'n str>,
     problems: BTreeSet<String>,
     lost: BTreeSet<String>,
-    n_steps: usize,
+    budget: &'n Budget,
 }
 
 /// How a block runs its directives.
@@ -106,8 +105,12 @@ impl Branch {
 
 impl<'n> Flow<'n> {
     /// Reads a site. `names` are those of the project's services.
-    pub(super) fn run(site: &Directive<'_>, names: &'n BTreeSet<&'n str>) -> Outcome {
-        let mut flow = Self { names, problems: BTreeSet::new(), lost: BTreeSet::new(), n_steps: 0 };
+    pub(super) fn run(
+        site: &Directive<'_>,
+        names: &'n BTreeSet<&'n str>,
+        budget: &'n Budget,
+    ) -> Outcome {
+        let mut flow = Self { names, problems: BTreeSet::new(), lost: BTreeSet::new(), budget };
         let (condition, route) = (Matcher::constant(true), Route::default());
         let mut whole = Branch { condition, route, rank: 0, is_done: false };
         let all = flow.block((site, Block::Site), whole.clone(), &Named::default());
@@ -122,7 +125,10 @@ impl<'n> Flow<'n> {
             if !branch.is_done {
                 branch.close();
             }
-            if !branches.iter().any(|earlier| branch.is_within(&earlier.condition)) {
+            let mut earlier = branches
+                .iter()
+                .map_while(|it| budget.spend_on(&(&it.condition, &branch.condition)).map(|()| it));
+            if !earlier.any(|earlier| branch.is_within(&earlier.condition)) {
                 branches.push(branch);
             }
         }
@@ -183,10 +189,7 @@ impl<'n> Flow<'n> {
         mut branch: Branch,
         named: &Named<'d, 'a>,
     ) -> Option<(Vec<Branch>, Option<Branch>)> {
-        self.n_steps += 1;
-        if self.n_steps > STEPS_MAX {
-            return None;
-        }
+        self.budget.spend_on(&(directive, &branch.route, &branch.condition))?;
         if is_passive(name, directive) {
             self.decorate((name, directive), &mut branch.route.filters);
             return Some((vec![branch], None));
@@ -197,6 +200,7 @@ impl<'n> Flow<'n> {
             _ => ("", directive.arguments),
         };
         let Selection { matcher, is_exact } = named.select(token, branch.stripped());
+        self.budget.spend_on_matcher(&matcher)?;
         let rest = (!branch.is_within(&matcher)).then(|| branch.clone());
         branch.condition = all([branch.condition, matcher]);
         if is_impossible(&branch.condition) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
+
 use super::super::labels;
 use muster_compose::project::Service;
 
@@ -9,7 +11,7 @@ use muster_compose::project::Service;
 const DEPTH_MAX: usize = 8;
 
 /// A directive with its arguments and its block.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Directive<'a> {
     pub(super) arguments: &'a str,
     pub(super) block: BTreeMap<&'a str, Directive<'a>>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::super::Address;
+use super::super::budget::Budget;
 use super::super::conditions::{self, any, for_host, group_by_hosts, is_impossible};
 use super::super::labels::{Options, is_on};
 use super::super::middlewares::{Effect, Middlewares, Visit};
@@ -53,28 +54,33 @@ pub(super) struct Routed {
 }
 
 impl Context<'_> {
-    /// Translates a router for HTTP. `names` are those of the project's services.
+    /// Translates a router for HTTP. `names` are those of the project's services. Returns `None` if the budget is
+    /// exceeded.
     pub(super) fn router(
         &self,
         options: &Options<'_>,
         services: &Services<'_>,
-        names: &BTreeSet<&str>,
-    ) -> Routed {
-        let text = get(options, "rule");
-        if text.is_empty() {
-            return Routed { problem: Some("it has no rule".to_owned()), ..Routed::default() };
+        (names, budget): (&BTreeSet<&str>, &Budget),
+    ) -> Option<Routed> {
+        budget.spend_on(options)?;
+        if get(options, "rule").is_empty() {
+            return Some(Routed {
+                problem: Some("it has no rule".to_owned()),
+                ..Routed::default()
+            });
         }
         let mut routed = Routed::default();
         let Rule { matcher, unsupported } = self.rule(options);
+        budget.spend_on_matcher(&matcher)?;
         let entry = Entry::of(options);
         routed.lost.extend(entry.unknown.iter().map(|name| format!("entrypoints={name}")));
         let backend = backend(options, services, &mut routed.lost);
         let backend = unsupported.clone().map_or(backend, Err);
         if unsupported.is_some() && !may_refuse(options) {
-            return Routed { problem: unsupported, ..Routed::default() };
+            return Some(Routed { problem: unsupported, ..Routed::default() });
         }
         let mut routes = Vec::new();
-        let candidates = self.candidates(options, &matcher, names);
+        let candidates = self.candidates(options, &matcher, (names, budget))?;
         if candidates.is_empty() {
             routed.problem = unsupported.or(Some("its rule matches no request".to_owned()));
         }
@@ -104,7 +110,7 @@ impl Context<'_> {
             route,
         };
         routed.addresses = group_by_hosts(routes).into_iter().map(address).collect();
-        routed
+        Some(routed)
     }
 
     /// Parses the rule of a router. One that cannot be read might match any host of the project.
@@ -120,12 +126,14 @@ impl Context<'_> {
         &self,
         options: &Options<'_>,
         matcher: &Matcher,
-        names: &'v BTreeSet<&'v str>,
-    ) -> Vec<(Route, Visit<'v>)> {
+        (names, budget): (&'v BTreeSet<&'v str>, &'v Budget),
+    ) -> Option<Vec<(Route, Visit<'v>)>> {
         let rank = rank(options);
         let priority = u32::try_from(rank.max(0)).unwrap_or(u32::MAX);
         let mut found = Vec::new();
         for host in conditions::hosts(matcher) {
+            budget.spend_on_matcher(matcher)?;
+            budget.spend_on(options)?;
             let matcher = for_host(matcher, &host);
             if is_impossible(&matcher) {
                 continue;
@@ -138,10 +146,10 @@ impl Context<'_> {
                     origin: RouteOrigin::Traefik,
                     ..conditions::route(&matcher, rank)
                 };
-                found.push((route, Visit { host: host.clone(), is_secure, names }));
+                found.push((route, Visit { host: host.clone(), is_secure, names, budget }));
             }
         }
-        found
+        Some(found)
     }
 
     /// Returns true if a router may refuse requests of a scheme on an unknown entry point that it shares with a router
