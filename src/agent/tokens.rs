@@ -96,10 +96,11 @@ impl<E: Engine> Agent<E> {
         let key = user.clone();
         let checked = async {
             for token in on_disk(cluster, move |tokens| tokens.used_by(&key)).await? {
-                let ours = token.clone();
+                let confirmed = self.confirm(cluster, token.clone()).await;
+                // Only now: this host may have just learned of its own removal, and then knows no other hosts.
                 let now = cluster.core.now().wall;
-                cluster.core.look(move |core| validity::check(core, &ours, now)).await??;
-                self.confirm(cluster, token).await?;
+                cluster.core.look(move |core| validity::check(core, &token, now)).await??;
+                confirmed?;
             }
             Ok(())
         };

@@ -202,12 +202,23 @@ fn hosts_share_an_authority_and_know_why_an_order_failed() {
     });
 }
 
-/// Returns true if curl accepts the certificate at `HOST:PORT` on loopback, trusting only the authority in a file.
-fn is_trusted(host: &Host, file: &str, site: &str) -> bool {
+/// Returns true if curl accepts the dashboard's certificate for a name, trusting only the authority in a file.
+fn is_trusted(host: &Host, file: &str, name: &str) -> bool {
     let options = ["--silent", "--noproxy", "*", "--connect-to", "::127.0.0.1:", "--cacert", file];
     let mut curl = Command::new("curl");
-    curl.args(options).arg(format!("https://{site}/")).current_dir(host.sandbox.project());
+    curl.args(options).arg(format!("https://{name}:7443/")).current_dir(host.sandbox.project());
     curl.output().unwrap().status.success()
+}
+
+/// Waits until the sites, sorted by name, have these certificates: `true` for one of the authority.
+#[track_caller]
+fn wait_for_signed(host: &Host, expected: &[bool]) {
+    wait_until("the certificates", || {
+        let all = host.json("ingress ls --json");
+        let issuers = all["sites"].as_array().unwrap().iter().map(|site| site["issuer"].as_str());
+        let signed = issuers.flatten().map(|issuer| issuer.starts_with("muster web addresses"));
+        signed.eq(expected.iter().copied())
+    });
 }
 
 #[test]
@@ -217,35 +228,27 @@ fn a_name_outside_the_constraints_is_trusted_after_a_rotation() {
         well(&host.run("init --name one"));
         submit(&host);
         wait_for(&host, "local");
-        well(&host.run("dashboard enable"));
         let old = host.run("ingress ca");
         assert!(old.stderr.contains(SITE) && !old.stderr.contains("warning"), "{old:?}");
         host.sandbox.write("old.pem", &old.stdout);
 
-        let (local, foreign) = (["nas.lan", "one:7443", SITE], ["later.example.org", "shop"]);
-        submit_sites(&host, &[SITE, "nas.lan", "later.example.org", "shop"]);
-        wait_until("local names", || local.iter().all(|site| is_trusted(&host, "old.pem", site)));
-        let warnings = host.run("ingress ls").stderr;
-        for site in foreign {
-            assert!(!is_trusted(&host, "old.pem", site), "{site}");
-            let warning = format!("`{site}`: the cluster's authority is not valid for this name");
-            assert!(warnings.contains(&warning), "{warnings}");
-        }
         let enabled = host.run("dashboard enable --name admin.example.org");
-        assert!(
-            enabled.stderr.contains("not valid for `admin.example.org`, `later"),
-            "{enabled:?}"
-        );
+        assert!(enabled.stderr.contains("not valid for `admin.example.org`"), "{enabled:?}");
+        wait_until("the dashboard", || is_trusted(&host, "old.pem", "one"));
+        assert!(!is_trusted(&host, "old.pem", "admin.example.org"));
+        submit_sites(&host, &["later.example.org", "nas.lan", SITE, "shop"]);
+        wait_for_signed(&host, &[false, true, true, false]);
+        let warnings = host.run("ingress ls").stderr;
+        assert_eq!(warnings.matches("is not valid for this name").count(), 2, "{warnings}");
 
         refused(&host.run("ingress ca rotate --name https://a.org"), 1, "is not a domain");
         assert_eq!(host.run("ingress ca").stdout, old.stdout);
         let rotated = host.json("ingress ca rotate --name example.net --json");
         assert!(rotated["permitted"]["domains"].to_string().contains("example.net"), "{rotated}");
         assert_eq!(rotated["uncovered"].to_string(), "[]");
+        wait_for_signed(&host, &[true; 4]);
         host.sandbox.write("new.pem", &host.run("ingress ca").stdout);
-        for site in local.iter().chain(&foreign).chain(&["admin.example.org:7443"]) {
-            wait_until(site, || is_trusted(&host, "new.pem", site));
-            assert!(!is_trusted(&host, "old.pem", site), "{site}");
-        }
+        wait_until("the new certificate", || is_trusted(&host, "new.pem", "admin.example.org"));
+        assert!(!is_trusted(&host, "old.pem", "one"));
     });
 }
