@@ -17,7 +17,7 @@ use crate::api::{ApiError, Asker, ClusterTokens, ErrorKind, IssuedTokens, TokenK
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::HostId;
-use crate::swarm::{By, Issued, JoinRefused, Purpose, StoreError, Token, Tokens};
+use crate::swarm::{By, Dependencies, Issued, JoinRefused, Purpose, StoreError, Token, Tokens};
 use crate::telemetry::chain;
 
 /// Number of other hosts that are asked before a token is accepted. Removals reach all connected hosts within seconds.
@@ -112,10 +112,14 @@ impl<E: Engine> Agent<E> {
 
     /// Asks other hosts about a token. Its creator, or this host, may have been removed while this host was offline.
     async fn confirm(&self, cluster: &Cluster<E>, token: Issued) -> Result<(), ApiError> {
-        let is_recent = token.is_since_start;
-        if is_recent && token.purpose == Purpose::Host && token.dependencies.operators.is_empty() {
+        let is_of_the_host =
+            token.purpose == Purpose::Host && token.dependencies == Dependencies::default();
+        if is_of_the_host && token.is_since_start == Some(true) {
             return Ok(());
         }
+        // New tokens work without other hosts, so that the last host of a cluster can admit replacements. So do the join
+        // tokens that an older version issued on its socket, as they did before the upgrade.
+        let works_offline = token.is_since_start.unwrap_or(is_of_the_host);
         cluster.await_members().await;
         let look = |core: &Core| (alive(core), core.membership().members().is_empty());
         let (alive, is_alone) = cluster.core.look(look).await?;
@@ -131,8 +135,7 @@ impl<E: Engine> Agent<E> {
                 Err(AskError::Silent(_)) => {}
             }
         }
-        // New tokens always work, so that the last host of a cluster can admit replacements.
-        if is_connected || is_alone || is_recent {
+        if is_connected || is_alone || works_offline {
             return Ok(());
         }
         let host = &cluster.settings.name;

@@ -294,7 +294,7 @@ impl Tokens {
         let describe = |(hash, entry): (String, Entry)| {
             let (id, uses_left) = (id_of(&hash), entry.uses_left());
             let Entry { expires, purpose, creation, .. } = entry;
-            let is_since_start = creation.as_ref().is_some_and(|creation| creation.run == self.run);
+            let is_since_start = creation.as_ref().map(|creation| creation.run == self.run);
             let inferred = |who: String| (Dependencies::of_creator(&who), who);
             let (dependencies, created_by) = match (creation, &purpose) {
                 (Some(Creation { by, dependencies, .. }), _) => (dependencies, by),

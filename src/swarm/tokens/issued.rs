@@ -25,8 +25,8 @@ pub struct Issued {
     pub created_by: String,
     /// What it ends with.
     pub dependencies: Dependencies,
-    /// Whether it was issued since the agent started.
-    pub is_since_start: bool,
+    /// Whether it was issued since the agent started; `None` if an older version issued it.
+    pub is_since_start: Option<bool>,
 }
 
 /// What a token ends with, besides the host that issued it.

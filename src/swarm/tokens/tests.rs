@@ -57,6 +57,6 @@ async fn the_creator_of_an_older_token_is_found_in_the_audit_log() {
         stored.unwrap();
         let found = host.tokens.used_by(&who.into()).unwrap().remove(0);
         assert_eq!((found.created_by.as_str(), found.dependencies), (who, expected));
-        assert!(!found.is_since_start);
+        assert_eq!(found.is_since_start, None);
     }
 }
