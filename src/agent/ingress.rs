@@ -3,7 +3,7 @@
 
 mod process;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,14 +13,17 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{interval, sleep, timeout};
 
-pub(super) use self::process::socket;
-use self::process::{PORTS, Process};
+use self::process::Process;
+pub(super) use self::process::{socket, web_port};
 use super::core_handle::CoreHandle;
+use crate::api::SiteView;
 use crate::ingress::control::{Order, frame};
 use crate::ingress::report::{Report, SiteReport};
 use crate::logic::core::Event;
+use crate::logic::proxies::{explanation, is_from_labels};
+use crate::logic::view::ClusterView;
 use crate::model::{
-    AppName, Challenge, KeyPair, NetworkIntent, Protocol, Published, ServiceName, Sites,
+    AppName, Challenge, KeyPair, NetworkIntent, Protocol, Published, ServiceName, Sites, WEB_PORTS,
 };
 use crate::supervisor::Supervisor;
 
@@ -100,15 +103,15 @@ impl Ingress {
     /// If the ingress does not respond.
     pub(super) async fn serve(&self, intent: &NetworkIntent) -> Result<(), String> {
         let is_web =
-            |port: &&Published| port.protocol == Protocol::Tcp && PORTS.contains(&port.port);
+            |port: &&Published| port.protocol == Protocol::Tcp && WEB_PORTS.contains(&port.port);
         let taken = intent.published.iter().find(is_web).map(|port| port.port);
+        let sites = intent.served_sites();
         let is_same =
-            |wanted: &Wanted| (wanted.sites.as_ref(), wanted.taken) == (Some(&intent.sites), taken);
+            |wanted: &Wanted| (wanted.sites.as_ref(), wanted.taken) == (Some(&sites), taken);
         if is_same(&self.wanted.borrow()) {
             return Ok(());
         }
-        self.change(|wanted| (wanted.sites, wanted.taken) = (Some(intent.sites.clone()), taken))
-            .await
+        self.change(|wanted| (wanted.sites, wanted.taken) = (Some(sites), taken)).await
     }
 
     /// Uses these certificates from now on, and no others.
@@ -191,6 +194,20 @@ impl Ingress {
             std::future::pending::<()>().await;
         }
     }
+}
+
+/// Adds to each site that belongs to another reverse proxy why the ingress does not serve it.
+pub(super) fn with_reasons(
+    mut views: Vec<SiteView>,
+    sites: &Sites,
+    cluster: &ClusterView<'_>,
+) -> Vec<SiteView> {
+    let labelled = sites.routes.iter().filter(|site| is_from_labels(&site.route));
+    let labelled: BTreeSet<_> = labelled.map(|site| (&site.app, &site.service)).collect();
+    for view in views.iter_mut().filter(|view| labelled.contains(&(&view.app, &view.service))) {
+        view.withheld = explanation(cluster, &view.app);
+    }
+    views
 }
 
 /// Ends the process of the ingress, for a host that leaves its cluster.

@@ -4,6 +4,7 @@
 mod addresses;
 mod asking;
 mod fixed;
+mod handover;
 mod images;
 mod ports;
 mod published;
@@ -34,7 +35,8 @@ use crate::docker::Engine;
 use crate::logic::Delta;
 use crate::logic::core::{Core, Event};
 use crate::model::{
-    Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds, limits,
+    HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
+    limits,
 };
 use crate::swarm::By;
 
@@ -71,6 +73,11 @@ impl<E: Engine> Agent<E> {
                 return Err(ApiError::unknown_app(&request.revision.app));
             }
             request.expected = request.expected.or(current);
+        }
+        if request.command == HANDOVER_COMMAND {
+            handover::permitted(asker)?;
+            let revision = request.revision.clone();
+            cluster.core.look(move |core| handover::possible(&core.view(), &revision)).await??;
         }
         // Other hosts fetch images from here that were just built or loaded.
         cluster.observer.refresh().await;
@@ -147,10 +154,14 @@ impl<E: Engine> Agent<E> {
         let known = self.with_platforms(cluster, &found.revision).await?;
         let revision = known.map_or_else(|| opened(&found.revision), Ok)?;
         let wall = cluster.core.now().wall;
+        let is_member = asker.member().is_some();
         let shown = move |core: &Core| {
             let preview = preview::shown(core, revision, query.retry, wall)?;
             let mut preview = found.explain(preview);
             preview.notes.extend(standby::advice(&core.view(), &found.revision, wall));
+            if !is_member {
+                preview.notes.extend(handover::advice(&core.view(), &found.revision));
+            }
             Ok(PlanPreview { refusals, ..preview })
         };
         cluster.core.on_snapshot(shown).await?

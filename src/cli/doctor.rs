@@ -140,7 +140,9 @@ async fn check(
     findings.extend(doctor::judge_ingress(&nodes));
     findings.extend(doctor::judge_routes(&nodes));
     findings.extend(doctor::judge(&peers?));
-    findings.extend(if_supported(sites)?.iter().flat_map(doctor::judge_certificates));
+    let sites = if_supported(sites)?;
+    findings.extend(sites.iter().flat_map(doctor::judge_withheld));
+    findings.extend(sites.iter().flat_map(doctor::judge_certificates));
     findings.extend(if_supported(backups)?.iter().flat_map(doctor::judge_backups));
     Ok(findings)
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod ca;
 mod ls;
+mod serve;
 mod set;
 
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ enum IngressCommand {
         #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
         format: Format,
     },
+    Serve(serve::ServeArgs),
     Set(Box<set::SetArgs>),
     Ca(ca::CaArgs),
     /// Use certificates that you got elsewhere
@@ -64,6 +66,7 @@ pub(super) async fn run(args: IngressArgs, context: &Context) -> Result<Outcome,
             ca::warn_if_unconstrained(context).await;
             Ok(outcome)
         }
+        IngressCommand::Serve(args) => serve::run(args, context).await,
         IngressCommand::Set(args) => set::run(*args, context).await,
         IngressCommand::Ca(args) => ca::run(args, context).await,
         IngressCommand::Certificate(CertificateCommand::Add { cert, key }) => {

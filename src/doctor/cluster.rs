@@ -35,6 +35,15 @@ pub fn judge_certificates(all: &WebAddressesView) -> Vec<Finding> {
     findings
 }
 
+/// Reports sites that the ingress leaves to another reverse proxy.
+pub fn judge_withheld(all: &WebAddressesView) -> Vec<Finding> {
+    let reasons: BTreeSet<&String> = all.sites.iter().filter_map(|s| s.withheld.as_ref()).collect();
+    let finding = |reason: &String| {
+        Finding::warning("web addresses", reason.clone(), "run `muster ingress ls` for the list")
+    };
+    reasons.into_iter().map(finding).collect()
+}
+
 /// Reports failed backups. Empty if backups are not set up.
 pub fn judge_backups(all: &ClusterBackups) -> Vec<Finding> {
     let Some(settings) = &all.settings else { return Vec::new() };

@@ -9,6 +9,7 @@
 //!
 //! H1 masquerades a client with its own pool address, as `super::ruleset` does for all others, if H2 does not support
 //! this, or if H2 also has the client's address: H2's kernel drops packets whose source is one of its own addresses.
+//! It also masquerades containers on its other Docker bridges: Docker 28 drops replies that are routed to them.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -25,6 +26,7 @@ use super::nft::{self, CLIENTS};
 use super::table::{Ruleset, Table};
 use super::{NetworkError, routes, sysctl};
 use crate::overlay::DEVICE as TUN;
+use muster_core::logic::addresses::resolver_address;
 use muster_core::model::NetworkIntent;
 
 /// Bit used in packet and connection marks. Kubernetes, Tailscale and WireGuard use other bits.
@@ -55,9 +57,22 @@ pub(super) fn keep_sources(table: &mut Table, intent: &NetworkIntent) {
     table.chain("nat_clients", Some(POSTROUTING), &[clients]);
 }
 
-/// Returns H2's rules, in a table of their own.
-pub(super) fn accept(intent: &NetworkIntent) -> Ruleset {
+/// Adds the set of the bridges for containers that muster does not manage.
+pub(super) fn docker_bridges(table: &mut Table, names: &BTreeSet<String>) {
+    // A name may contain characters that nft cannot quote.
+    let is_plain =
+        |name: &&String| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    let names = names.iter().filter(is_plain).map(|name| format!("\"{name}\""));
+    table.set("set docker_bridges", "type ifname", names);
+}
+
+/// Returns H2's rules, and H1's exception for containers on `bridges`, in a table of their own.
+pub(super) fn accept(intent: &NetworkIntent, bridges: &BTreeSet<String>) -> Ruleset {
     let mut table = Table::new(CLIENTS);
+    docker_bridges(&mut table, bridges);
+    let resolver = resolver_address(intent.subnet);
+    let masquerade = format!("iifname @docker_bridges oifname \"{TUN}\" snat to {resolver}");
+    table.chain("nat_containers", Some("type nat hook postrouting priority 80"), &[masquerade]);
     mark(&mut table, (intent.pool.into(), intent.subnet.into()));
     table.chain("keep_source", None, &unchanged_source());
     let marked = format!("ct mark & {MARK:#x} == {MARK:#x} jump keep_source");

@@ -60,16 +60,22 @@ pub use self::probe::{Probed, probe};
 
 /// The device that carries this host's pool address.
 pub const DEVICE: &str = "muster0";
+/// The command line of the ingress. It never counts as the holder of a port, since it gives way to published ones.
+pub const INGRESS_COMMAND: [&str; 2] = ["muster", "ingress-proxy"];
 /// Prefix of the names of muster's Docker bridges (see [`muster_core::logic::addresses::bridge_name`]).
 const BRIDGE_PREFIX: &str = "mst";
 
 /// Returns true for the name of a device for containers or virtual machines.
 fn is_internal(device: &str) -> bool {
-    let prefixes = [BRIDGE_PREFIX, "muster", "docker", "virbr", "veth"];
+    let prefixes = [BRIDGE_PREFIX, "muster", "virbr", "veth"];
+    prefixes.iter().any(|prefix| device.starts_with(prefix)) || is_docker_bridge(device)
+}
+
+/// Returns true for the name of a bridge for containers that muster does not manage.
+fn is_docker_bridge(device: &str) -> bool {
     // Docker's bridge names end in the network id; hand-made ones such as `br-lan` do not.
     let is_id = |id: &str| id.len() == 12 && id.chars().all(|c| c.is_ascii_hexdigit());
-    prefixes.iter().any(|prefix| device.starts_with(prefix))
-        || device.strip_prefix("br-").is_some_and(is_id)
+    device.starts_with("docker") || device.strip_prefix("br-").is_some_and(is_id)
 }
 
 /// The configuration that is currently applied.
@@ -139,7 +145,7 @@ pub fn has_sctp() -> bool {
     socket(AddressFamily::INET, SocketType::STREAM, Some(ipproto::SCTP)).is_ok()
 }
 
-/// Returns those of `ports` on which other programs listen. Ignores sockets of this agent.
+/// Returns those of `ports` on which other programs listen. Ignores sockets of this agent and of the ingress.
 pub fn ports_of_others(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Protocol)> {
     let taken = ports.iter().filter(|port| {
         let places = sockets::places(port.host_ip, port.protocol, port.published);

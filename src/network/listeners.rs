@@ -1,16 +1,25 @@
 //! Determines whether a port is available, and which program uses it. Changes nothing.
 
-use std::fs;
-use std::io;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
+use super::INGRESS_COMMAND;
 use super::sockets::{is_free, is_unknown};
 use muster_core::model::Protocol;
 
 /// Socket states in `/proc/net`: a listening TCP socket, and an unconnected UDP socket.
 const LISTENS: &str = "0A";
 const UNCONNECTED: &str = "07";
+
+/// Whether a socket belongs to another program, by its inode. Finding out reads the open files of all processes, which
+/// is too slow to repeat every few seconds.
+static IS_FOREIGN: Mutex<BTreeMap<String, bool>> = Mutex::new(BTreeMap::new());
+/// Number of sockets after which [`IS_FOREIGN`] starts again.
+const KNOWN_SOCKETS_MAX: usize = 256;
 
 /// Describes what uses the port, or returns `None` if it is available.
 pub(super) fn taken(protocol: Protocol, address: SocketAddr) -> Option<String> {
@@ -27,12 +36,38 @@ pub(super) fn taken(protocol: Protocol, address: SocketAddr) -> Option<String> {
 
 /// Returns true if another program listens there.
 pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
-    sockets_at(protocol, address).iter().any(|(_, inode)| {
-        let link = format!("socket:[{inode}]");
-        let is_ours = has_open(Path::new("/proc/self/fd"), &link);
-        // A socket without a local process belongs to another network namespace, or was just closed.
-        !is_ours && process_with(&link).is_some()
+    let mut known = IS_FOREIGN.lock().unwrap_or_else(PoisonError::into_inner);
+    if known.len() > KNOWN_SOCKETS_MAX {
+        known.clear();
+    }
+    sockets_at(protocol, address).into_iter().any(|(_, inode)| {
+        if let Some(is_foreign) = known.get(&inode) {
+            return *is_foreign;
+        }
+        let found = is_foreign(&format!("socket:[{inode}]"));
+        known.extend(found.map(|is_foreign| (inode, is_foreign)));
+        found == Some(true)
     })
+}
+
+/// Returns whether a socket belongs to another program than muster. `None` if no local process has it: it belongs to
+/// another network namespace, or was just closed.
+fn is_foreign(link: &str) -> Option<bool> {
+    if has_open(Path::new("/proc/self/fd"), link) {
+        return Some(false);
+    }
+    let pid = process_with(link)?;
+    // A child of the agent has its sockets until it executes its program.
+    let is_child = command_line(pid) == command_line(std::process::id());
+    Some(!is_child && !is_ingress(pid))
+}
+
+fn is_ingress(pid: u32) -> bool {
+    command_line(pid).split_terminator('\0').eq(INGRESS_COMMAND)
+}
+
+fn command_line(pid: u32) -> String {
+    fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default()
 }
 
 /// Returns address and inode of every socket that conflicts with `address`.
@@ -47,14 +82,19 @@ fn sockets_at(protocol: Protocol, address: SocketAddr) -> Vec<(IpAddr, String)> 
     for family in families {
         // Use the thread's network namespace, which may differ from the process's. There is no such list for SCTP.
         let list = format!("/proc/thread-self/net/{}{family}", protocol.as_str());
-        let list = fs::read_to_string(list).unwrap_or_default();
-        found.extend(list.lines().filter_map(|line| socket(line, state, address)));
+        let Ok(list) = File::open(list) else { continue };
+        let lines = BufReader::new(list).lines().map_while(Result::ok).skip(1);
+        // Listening sockets come first, and a busy host has many thousand others.
+        let lines = lines.take_while(|line| {
+            protocol == Protocol::Udp || line.split_whitespace().nth(3) == Some(LISTENS)
+        });
+        found.extend(lines.filter_map(|line| socket(&line, state, address)));
     }
     found
 }
 
 /// Describes the program that listens there. Returns `None` for our own resolver, which uses an address on which no
-/// port is published, and for our own relay, which only uses IPv6.
+/// port is published, for our own relay, which only uses IPv6, and for the ingress, which gives way.
 fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
     let mut words = "another program".to_owned();
     let mut is_own = false;
@@ -63,7 +103,7 @@ fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
         let is_ours = pid == std::process::id();
         let everywhere = address.ip() == Ipv4Addr::UNSPECIFIED;
         let is_relay = address.is_ipv4() && local.is_ipv6();
-        if is_ours && (everywhere && !local.is_unspecified() || is_relay) {
+        if is_ours && (everywhere && !local.is_unspecified() || is_relay) || is_ingress(pid) {
             is_own = true;
             continue;
         }

@@ -55,7 +55,7 @@ impl Holder {
                 }
                 Err(cause) if is_unknown(&cause) => problems.push(NetworkError::NoSctp { address }),
                 Err(_) => {
-                    // `None` if the port is used by our own resolver, or was released just now.
+                    // `None` if the port is used by our own resolver or ingress, or was released just now.
                     let Some(holder) = listeners::taken(protocol, address) else { continue };
                     let protocol = protocol.as_str();
                     problems.push(NetworkError::Taken { protocol, address, holder });

@@ -20,7 +20,9 @@ use super::routes::Way;
 use super::ruleset::{needs_loopback, ruleset};
 use super::sysctl::{self, Bridged};
 use super::table::Ruleset;
-use super::{Applied, NetworkError, clients, conntrack, counters, ipv6, routes, tell};
+use super::{
+    Applied, NetworkError, clients, conntrack, counters, ipv6, is_docker_bridge, routes, tell,
+};
 use crate::overlay::DEVICE as TUN;
 use muster_core::logic::addresses::resolver_address;
 use muster_core::model::{NetworkIntent, Protocol};
@@ -87,6 +89,8 @@ struct Network {
     for_clients: Option<InPlace>,
     /// Addresses of this host outside the pool, while it accepts packets of other hosts' clients.
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// Bridges for containers that muster does not manage.
+    docker_bridges: BTreeSet<String>,
     forwarding: Forwarding,
     dual_stack: DualStack,
     holder: Holder,
@@ -120,7 +124,10 @@ impl Network {
         }
         let links = self.links.attempt(ground(intent, self.tunnels.is_some())).await;
         let own_addresses = match &links {
-            Attempt::Done(ground) => ground.own_addresses.clone(),
+            Attempt::Done(ground) => {
+                self.docker_bridges.clone_from(&ground.docker_bridges);
+                ground.own_addresses.clone()
+            }
             Attempt::Failed(_) => None,
         };
         self.keep(links);
@@ -148,13 +155,15 @@ impl Network {
 
         if self.tunnels.is_some() {
             let rules = Rules { table: &mut self.for_clients };
-            let rules = self.clients.attempt(rules.ensure(clients::accept(&intent))).await;
+            let wanted = clients::accept(&intent, &self.docker_bridges);
+            let rules = self.clients.attempt(rules.ensure(wanted)).await;
             let are_there = matches!(rules, Attempt::Done(_)) && self.for_clients.is_some();
             self.own_addresses = own_addresses.filter(|_| are_there);
             self.keep(rules);
         }
 
-        let ipv6 = self.ipv6.attempt(self.dual_stack.ensure(&intent, bridged)).await;
+        let ipv6 = self.dual_stack.ensure(&intent, bridged, &self.docker_bridges);
+        let ipv6 = self.ipv6.attempt(ipv6).await;
         self.keep(ipv6);
 
         // Only after the rules are applied: otherwise, a packet in between could choose the old endpoint again.
@@ -213,6 +222,7 @@ impl DualStack {
         &mut self,
         intent: &NetworkIntent,
         bridged: Bridged,
+        docker_bridges: &BTreeSet<String>,
     ) -> Result<(), NetworkError> {
         if intent.ipv6.is_empty() {
             if !self.is_removed {
@@ -223,7 +233,8 @@ impl DualStack {
         }
         self.is_removed = false;
         // The rules come first, because they keep networks apart.
-        Rules { table: &mut self.table }.ensure(ipv6::rules::ruleset(intent, bridged)).await?;
+        let wanted = ipv6::rules::ruleset(intent, bridged, docker_bridges);
+        Rules { table: &mut self.table }.ensure(wanted).await?;
         self.forwarding.ensure(intent, Family::Ipv6).await?;
         ipv6::ensure(intent).await
     }
@@ -246,6 +257,7 @@ struct Ground {
     problems: Vec<NetworkError>,
     /// Addresses of this host outside the pool; `None` if replies to other hosts' clients cannot be routed.
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    docker_bridges: BTreeSet<String>,
 }
 
 /// Sets up device, routes and kernel settings.
@@ -276,7 +288,9 @@ async fn ground(intent: &NetworkIntent, tunnels: bool) -> Result<Ground, Network
             }
             Way::Tun(_) | Way::Routes | Way::None => None,
         };
-        Ok(Ground { problems, own_addresses })
+        let names = links.into_iter().map(|link| link.name);
+        let docker_bridges = names.filter(|name| is_docker_bridge(name)).collect();
+        Ok(Ground { problems, own_addresses, docker_bridges })
     })
     .await
 }

@@ -44,6 +44,7 @@ mod ports;
 mod project_files;
 mod projects;
 mod prometheus;
+mod proxies;
 mod reachability;
 mod registries;
 mod reload;

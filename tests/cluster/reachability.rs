@@ -4,6 +4,7 @@
 
 mod probes;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -37,7 +38,7 @@ const HOSTS: [&str; 2] = ["h1", "h2"];
 const PORT: u16 = 80;
 const PUBLISHED_PORT: u16 = 8080;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     /// A machine beside the hosts, with a route to the pool through one of them.
     Lan,
@@ -138,11 +139,14 @@ struct Matrix<'c> {
     overlay: Overlay,
     servers: Servers,
     cells: Vec<Cell>,
+    /// The network namespace of each source on each host.
+    namespaces: BTreeMap<(Source, &'static str), PathBuf>,
 }
 
 impl<'c> Matrix<'c> {
     fn deploy(cluster: &'c Cluster, overlay: Overlay) -> Self {
-        let mut matrix = Self { cluster, overlay, servers: Servers::new(), cells: Vec::new() };
+        let (cells, namespaces) = Default::default();
+        let mut matrix = Self { cluster, overlay, servers: Servers::new(), cells, namespaces };
         matrix.add_ipv6("outside", "lab0");
         cluster.spawn_in("outside", "idle", Path::new("/"), &["sleep", "1d"]);
         for host in HOSTS {
@@ -168,14 +172,17 @@ impl<'c> Matrix<'c> {
             let container = &cluster.containers("h2", service)[0];
             matrix.servers.listen(&matrix.namespace_of("h2", container), PORT);
         }
+        let sources = || SOURCES.into_iter().flat_map(|source| HOSTS.map(|host| (source, host)));
+        let namespaces =
+            sources().map(|(source, host)| ((source, host), matrix.namespace(source, host)));
+        matrix.namespaces = namespaces.collect();
         for target in TARGETS {
             for address in matrix.addresses(target) {
-                let all = SOURCES.into_iter().flat_map(|source| HOSTS.map(|host| (source, host)));
                 let has_ipv6 = |source| {
                     overlay == Overlay::Quic
                         || !matches!(source, Source::SameProject | Source::OtherProject)
                 };
-                let all = all.filter(|(source, _)| address.is_ipv4() || has_ipv6(*source));
+                let all = sources().filter(|(source, _)| address.is_ipv4() || has_ipv6(*source));
                 let cells = all.map(|(source, host)| Cell { source, host, target, address });
                 matrix.cells.extend(cells);
             }
@@ -262,11 +269,11 @@ impl<'c> Matrix<'c> {
             self.route_through(host);
             let mut probes = Vec::new();
             for source in SOURCES {
-                let namespace = self.namespace(source, host);
+                let namespace = &self.namespaces[&(source, host)];
                 for cell in self.cells.iter().filter(|c| (c.source, c.host) == (source, host)) {
                     let Some(is_open) = expected(cell) else { continue };
                     let name = format!("{source:?} ({host}) to {:?}", cell.target);
-                    probes.extend(Probe::both(&name, &namespace, None, cell.address, is_open));
+                    probes.extend(Probe::both(&name, namespace, None, cell.address, is_open));
                     counts[usize::from(is_open)] += 2;
                 }
             }
@@ -286,7 +293,8 @@ impl<'c> Matrix<'c> {
         let forged = [&remote[..], &local, &parse("192.0.2.1 2001:db8:1::1")].concat();
         let mut probes = Vec::new();
         for source in [Source::Lan, Source::PlainContainer, Source::OtherProject] {
-            let (namespace, process) = (self.namespace(source, "h2"), self.process(source, "h2"));
+            let (namespace, process) =
+                (&self.namespaces[&(source, "h2")], self.process(source, "h2"));
             let machine = if source == Source::Lan { "outside" } else { "h2" };
             let cells = self.cells.iter().filter(|c| (c.source, c.host) == (source, "h2"));
             let cells: Vec<&Cell> = cells.filter(|cell| cell.is_open() == Some(false)).collect();
@@ -304,7 +312,7 @@ impl<'c> Matrix<'c> {
                 self.sh(machine, &format!("nsenter -t {process} -n {add}"));
                 for cell in cells {
                     let name = format!("{source:?} as {from} to {:?}", cell.target);
-                    probes.extend(Probe::both(&name, &namespace, Some(*from), cell.address, false));
+                    probes.extend(Probe::both(&name, namespace, Some(*from), cell.address, false));
                 }
             }
         }

@@ -6,6 +6,7 @@ use super::local::Subjects;
 use super::stored::Stored;
 use super::{account, constraints, own};
 use crate::agent::cluster::Cluster;
+use crate::agent::ingress::with_reasons;
 use crate::api::{
     ApiError, CertificateOrigin, ErrorKind, LocalAuthorityView, PermittedNames, SiteView,
     WebAddressesView,
@@ -31,10 +32,11 @@ pub(in crate::agent) async fn view<E: Engine>(
         let of = |facts: &HostFacts| (facts.name.clone(), facts.ingress_problems.clone());
         hosts.filter(|facts| !facts.ingress_problems.is_empty()).map(of).collect()
     };
+    let views = site_views(&sites, &stored, &local, now);
     Ok(WebAddressesView {
         problems: cluster.core.look(problems).await?,
         acme: stored.account.as_ref().map(account::view),
-        sites: site_views(&sites, &stored, &local, now),
+        sites: cluster.core.look(move |core| with_reasons(views, &sites, &core.view())).await?,
         certificates: own::all(&stored),
     })
 }
@@ -96,6 +98,7 @@ fn site_views(
                 expires: None,
                 problem: None,
                 retry: None,
+                withheld: None,
             };
             views.push(match needed.get(host) {
                 Some(visibility) => with_certificate(

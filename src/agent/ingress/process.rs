@@ -17,13 +17,9 @@ use super::Wanted;
 use crate::ingress::control::{Answer, Control, Order};
 use crate::ingress::program;
 use crate::ingress::report::Report;
-use crate::model::{Protocol, PublishedPort};
+use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 use crate::network;
 
-/// Ports for HTTP and HTTPS.
-pub(super) const PORTS: [u16; 2] = [80, 443];
-/// The hidden command that serves.
-const COMMAND: &str = "ingress-proxy";
 /// The unprivileged user `nobody`.
 const NOBODY: u32 = 65_534;
 /// Number of connections that wait until they are accepted.
@@ -130,10 +126,11 @@ impl Process {
         }
         let orders = UnixListener::bind(path)?;
         fs::set_permissions(path, Permissions::from_mode(0o600))?;
+        let [program, subcommand] = network::INGRESS_COMMAND;
         let mut command = Command::new("/proc/self/exe");
         command
-            .arg0("muster")
-            .arg(COMMAND)
+            .arg0(program)
+            .arg(subcommand)
             .stdin(Stdio::from(OwnedFd::from(orders)))
             .stdout(Stdio::null());
         // A signal for the agent is not for the ingress.
@@ -221,21 +218,18 @@ pub(super) fn orders(folder: &Path) -> PathBuf {
 /// Opens the sockets for HTTP and HTTPS.
 fn sockets() -> Result<Vec<OwnedFd>, String> {
     let open = |port: u16| {
-        socket(port).map_err(|error| {
-            let wanted = PublishedPort {
-                host_ip: None,
-                published: port,
-                target: port,
-                protocol: Protocol::Tcp,
-                mode: crate::model::PortMode::Host,
-            };
-            match network::ports_taken(&[wanted]).pop() {
-                Some((_, holder)) => format!("port {port} is in use by {holder}"),
-                None => format!("port {port} cannot be opened: {error}"),
-            }
+        socket(port).map_err(|error| match network::ports_taken(&[web_port(port)]).pop() {
+            Some((_, holder)) => format!("port {port} is in use by {holder}"),
+            None => format!("port {port} cannot be opened: {error}"),
         })
     };
-    PORTS.into_iter().map(open).collect()
+    WEB_PORTS.into_iter().map(open).collect()
+}
+
+/// Returns a port of the ingress, on all addresses of this host.
+pub(in crate::agent) fn web_port(port: u16) -> PublishedPort {
+    let (protocol, mode) = (Protocol::Tcp, PortMode::Host);
+    PublishedPort { host_ip: None, published: port, target: port, protocol, mode }
 }
 
 /// Opens a port on all addresses of both families, or of one if the host lacks the other.

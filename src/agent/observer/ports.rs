@@ -1,24 +1,24 @@
-//! Ports for host mode that are not available on this host.
+//! Ports for host mode and for the ingress that are not available on this host.
 
 use std::collections::BTreeSet;
 
 use crate::agent::adoption::Adoptions;
 use crate::agent::core_handle::CoreHandle;
+use crate::agent::ingress::web_port;
 use crate::docker::Engine;
 use crate::logic::core::Core;
-use crate::model::{PortMode, Protocol, PublishedPort};
+use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 use crate::network;
 
-/// Returns the ports for host mode that other programs use. Ignores containers that muster replaces.
+/// Returns the ports for host mode and for the ingress that other programs use. Ignores containers that muster replaces.
 pub(super) async fn taken<E: Engine>(
     core: &CoreHandle,
     adoptions: &Adoptions<E>,
 ) -> BTreeSet<(u16, Protocol)> {
     // The core only stops with the agent.
-    let Ok(wanted) = core.look(host_ports).await else { return BTreeSet::new() };
-    if wanted.is_empty() {
-        return BTreeSet::new();
-    }
+    let Ok(mut wanted) = core.look(host_ports).await else { return BTreeSet::new() };
+    // Even without web addresses: the first plan of an app depends on whether there is a reverse proxy.
+    wanted.extend(WEB_PORTS.map(web_port));
     let looked = tokio::task::spawn_blocking(move || network::ports_of_others(&wanted)).await;
     let mut taken = looked.unwrap_or_default();
     taken.retain(|port| !adoptions.publishes(*port));

@@ -4,9 +4,9 @@ use crate::agent::views::too_old;
 use crate::api::{ApiError, Decided, ErrorKind};
 use crate::logic::state::State;
 use crate::model::{
-    AppName, AskedReplicas, ContainerRequest, Deployment, Fact, GangStage, HostId, Intent, Phase,
-    Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder, SealedRevision, ServiceName,
-    Stage, WallSeconds,
+    AppName, AskedReplicas, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND,
+    HostId, Intent, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
+    SealedRevision, ServiceName, Stage, WallSeconds,
 };
 
 /// Opens a submitted revision so that it can be changed.
@@ -113,7 +113,9 @@ pub fn next_revision(
         && asked.all_deployments().any(|(_, deployment)| deployment.has_binds());
     // Fields of the winner that this version cannot read may differ.
     let same = winner.open().is_ok_and(|winner| winner == same);
-    if same && conflicts.is_empty() && !moved {
+    let hands_over = wish.command == HANDOVER_COMMAND
+        && state.plan(&asked.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
+    if same && conflicts.is_empty() && !moved && !hands_over {
         return Ok(None);
     }
     Ok(Some(asked))

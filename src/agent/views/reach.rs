@@ -1,7 +1,8 @@
-//! Finds what prevents an app's services from reaching each other as its Compose file says.
+//! Finds what prevents an app's services from being reached as its Compose file says.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::logic::proxies::{explanation, proxy_app};
 use crate::logic::targets::deployment_of;
 use crate::logic::view::ClusterView;
 use crate::model::{HostId, Liveness, NetworkName, Plan, Revision, ServiceName};
@@ -9,6 +10,8 @@ use crate::model::{HostId, Liveness, NetworkName, Plan, Revision, ServiceName};
 /// Returns the warnings for an app.
 pub(super) fn warnings(view: &ClusterView<'_>, revision: &Revision, plan: &Plan) -> Vec<String> {
     let mut warnings = cut_off(view, plan);
+    // While the proxy exists, this is what the user wants.
+    warnings.extend(explanation(view, &plan.app).filter(|_| proxy_app(view).is_none()));
     let with_ipv6 = revision.networks.iter().filter(|(_, spec)| spec.ipv6);
     for (network, _) in with_ipv6 {
         let without = view.hosts.iter().filter(|(id, host)| {

@@ -31,6 +31,7 @@ fn site(host: &str, is_public: bool) -> SiteView {
         expires: Some(1_800_000_000),
         problem: None,
         retry: None,
+        withheld: None,
     }
 }
 

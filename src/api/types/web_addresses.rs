@@ -57,6 +57,9 @@ pub struct SiteView {
     /// Time of the next attempt to get a certificate, in seconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<u64>,
+    /// Why muster does not serve it, if it belongs to another reverse proxy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withheld: Option<String>,
 }
 
 /// Where a certificate comes from.

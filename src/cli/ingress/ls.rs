@@ -1,6 +1,6 @@
 //! `muster ingress ls`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::{CertificateOrigin, SiteView, WebAddressesView};
 use crate::cli::errors::{CliError, Outcome};
@@ -59,6 +59,7 @@ fn fields(site: &SiteView) -> format::Row {
         ("Certificate", origin(site).into()),
         ("Expires", site.expires.map(show::time).into()),
         ("Problem", site.problem.clone().into()),
+        ("Withheld", site.withheld.clone().into()),
     ])
 }
 
@@ -67,6 +68,10 @@ fn say_state(all: &WebAddressesView, context: &Context) {
     let printer = &context.printer;
     if all.sites.is_empty() {
         printer.say("no web addresses; give a service one with `x-ingress` in its Compose file");
+    }
+    let withheld = all.sites.iter().filter_map(|site| site.withheld.as_ref());
+    for reason in withheld.collect::<BTreeSet<_>>() {
+        printer.warn(reason);
     }
     // Those of added certificates are listed with them.
     let others = all.sites.iter().filter(|site| site.certificate != CertificateOrigin::Own);

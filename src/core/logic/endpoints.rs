@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 
+use super::proxies::withheld;
 use super::sites::sites;
 use super::targets::{deployment_of, deployments_of, spec_of};
 use super::view::ClusterView;
@@ -46,6 +47,7 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
         former_resolvers: BTreeSet::new(),
         ipv6: ipv6_addresses(view),
         sites: sites(view, &apps),
+        withheld: withheld(view),
     }
 }
 

@@ -58,6 +58,7 @@ pub mod room;
 pub mod addresses;
 pub mod endpoints;
 pub mod names;
+pub mod proxies;
 pub mod sites;
 
 pub mod alerts;

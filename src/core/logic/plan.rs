@@ -45,6 +45,7 @@ use self::limits::Ledger;
 use self::moves::forget_given_up;
 use self::rollout_health::{Judged, judge};
 use super::autoscale;
+use super::proxies::behind_proxy;
 use super::schedule::{Load, Ranking};
 use super::targets::{Targets, reserve_sizes, spec_of, targets};
 use super::vertical::{carried_on, reserve};
@@ -150,6 +151,7 @@ fn same(a: &Plan, b: &Plan) -> bool {
         away,
         held,
         requests,
+        behind_proxy,
         closed: _,
     } = a;
     let same_sizes = sizes.len() == b.sizes.len()
@@ -176,6 +178,7 @@ fn same(a: &Plan, b: &Plan) -> bool {
         && *away == b.away
         && *held == b.held
         && *requests == b.requests
+        && *behind_proxy == b.behind_proxy
 }
 
 /// Returns the number of replicas of autoscaled services: from the coordinator's state, or for previews from the last
@@ -455,6 +458,7 @@ impl<'a> Planner<'a> {
             away,
             held: self.held,
             requests: self.requests,
+            behind_proxy: behind_proxy(self.view, self.revision, self.previous, &self.rivals),
             closed: false,
         }
     }

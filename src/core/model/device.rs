@@ -32,7 +32,7 @@ pub struct Inventory {
     /// Recent CPU or memory load, whichever is higher, in quarters from 0 to 4.
     #[serde(skip_serializing_if = "is_idle")]
     pub busy: u8,
-    /// Host ports needed by replicas that are used by programs outside of muster.
+    /// Ports of the ingress, and host ports needed by replicas, that are used by programs outside of muster.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub taken_ports: BTreeSet<(u16, Protocol)>,
     /// The provider's program, if it is installed and may be used.

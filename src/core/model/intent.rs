@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::{Affinity, AppName, Contact, HostId, NetworkName, Protocol, Sites};
+use super::{Affinity, AppName, Contact, HostId, NetworkName, Protocol, RouteOrigin, Sites};
 
 /// The network configuration that a host should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct NetworkIntent {
     pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
     /// Web addresses of all apps.
     pub sites: Sites,
+    /// Apps whose routes from labels this host must not serve; see [`BehindProxy`](super::BehindProxy).
+    pub withheld: BTreeSet<AppName>,
 }
 
 impl NetworkIntent {
@@ -61,7 +63,17 @@ impl NetworkIntent {
             former_resolvers: BTreeSet::new(),
             ipv6: BTreeMap::new(),
             sites: Sites::default(),
+            withheld: BTreeSet::new(),
         }
+    }
+
+    /// Returns the web addresses that the ingress of this host may serve.
+    pub fn served_sites(&self) -> Sites {
+        let mut sites = self.sites.clone();
+        sites.routes.retain(|site| {
+            site.route.origin == RouteOrigin::Extension || !self.withheld.contains(&site.app)
+        });
+        sites
     }
 
     /// Returns the affinity of a service address.

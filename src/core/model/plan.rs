@@ -7,9 +7,9 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AppName, GangState, Generation, Hold, HostId, Intent, NetworkName, Reload, ReplicaId,
-    RequestProgress, RevisionId, Rollout, Run, Runs, Scaling, ServiceName, Setback, Size, Sizing,
-    Takeover,
+    AppName, BehindProxy, GangState, Generation, Hold, HostId, Intent, NetworkName, Reload,
+    ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs, Scaling, ServiceName, Setback,
+    Size, Sizing, Takeover,
 };
 
 /// The plan of an app. It leaves no choices to the hosts that execute it.
@@ -87,6 +87,9 @@ pub struct Plan {
     /// Requests to the containers of services.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub requests: BTreeMap<ServiceName, RequestProgress>,
+    /// Where the ingress must not serve the app's labels.
+    #[serde(default, skip_serializing_if = "BehindProxy::is_empty")]
+    pub behind_proxy: BehindProxy,
     /// The app was removed so long ago that its history is deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed: bool,

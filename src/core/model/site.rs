@@ -1,11 +1,41 @@
 //! What the ingress of a host serves: routes with the replicas that answer, and certificates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AppName, Route, ServiceName};
+use super::{AppName, HostId, Route, ServiceName};
+
+/// The TCP ports of the ingress, for HTTP and HTTPS.
+pub const WEB_PORTS: [u16; 2] = [80, 443];
+
+/// The [command](super::Origin::command) of a revision that resets [`BehindProxy`].
+pub const HANDOVER_COMMAND: &str = "ingress serve";
+
+/// The hosts whose ingress must not serve the labels of an app, because it has run behind a reverse proxy of the user.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BehindProxy {
+    /// All hosts, including future ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub everywhere: bool,
+    /// Otherwise, these hosts.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub hosts: BTreeSet<HostId>,
+}
+
+impl BehindProxy {
+    /// Returns true if it includes no host.
+    pub fn is_empty(&self) -> bool {
+        !self.everywhere && self.hosts.is_empty()
+    }
+
+    /// Returns true if it includes this host.
+    pub fn includes(&self, host: &HostId) -> bool {
+        self.everywhere || self.hosts.contains(host)
+    }
+}
 
 /// Everything that the ingress of a host serves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -18,9 +18,14 @@ const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";
 /// Destinations that never leave a bridge.
 const ON_LINK: &str = "fe80::/10, ff00::/8";
 
-/// Generates the table for an intent.
-pub(crate) fn ruleset(intent: &NetworkIntent, bridged: Bridged) -> Ruleset {
+/// Generates the table for an intent. See [`clients::docker_bridges`] for `bridges`.
+pub(crate) fn ruleset(
+    intent: &NetworkIntent,
+    bridged: Bridged,
+    bridges: &BTreeSet<String>,
+) -> Ruleset {
     let mut table = Table::new(nft::IPV6);
+    clients::docker_bridges(&mut table, bridges);
     sets(&mut table, intent);
     services(&mut table, intent);
     nat_chains(&mut table, intent, bridged);
@@ -131,8 +136,8 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
         "ip6 daddr vmap @service_chains".to_owned(),
         // A container on another host could not reply to that host's own address through us.
         format!(
-            "ip6 saddr != {{ {pool}, fe80::/10 }} ip6 saddr != @other_hosts fib daddr type local \
-             jump published_ports"
+            "ip6 saddr != {{ {pool}, fe80::/10 }} ip6 saddr != @other_hosts \
+             iifname != @docker_bridges fib daddr type local jump published_ports"
         ),
     ];
     table.chain("nat_prerouting", Some("type nat hook prerouting priority -110"), &translate);

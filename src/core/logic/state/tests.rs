@@ -189,6 +189,7 @@ fn plan_of(coordinator: usize, number: u64, revision: &SealedRevision) -> Plan {
         away: Vec::new(),
         held: BTreeMap::new(),
         requests: BTreeMap::new(),
+        behind_proxy: <_>::default(),
         closed: false,
     }
 }
