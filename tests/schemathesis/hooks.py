@@ -41,9 +41,6 @@ KNOWN_SHARE = 0.8
 # These can end the session or change its role.
 SIGN_IN_AFTER = ("/v1/dashboard/", "/v1/session", "/v1/projects/{app}/")
 
-# Status 503 is the right answer if these routes cannot reach a server, and the lab has none.
-NEED_A_SERVER: tuple[str, ...] = ()
-
 STATUSES: Counter[int] = Counter()
 SERVED: set[str] = set()
 token = cluster.sign_in(NAME)
@@ -112,8 +109,7 @@ def app_of(case: Any) -> object:
 
 @schemathesis.check
 def no_server_error(_: Any, response: Any, case: Any) -> None:
-    is_expected = response.status_code == 503 and case.path in NEED_A_SERVER
-    assert response.status_code < 500 or is_expected, "server error"
+    assert response.status_code < 500, "server error"
     assert response.status_code != 401, "the session has ended, so this request tested nothing"
 
 

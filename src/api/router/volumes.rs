@@ -71,6 +71,8 @@ pub(super) async fn remove(
     with_body(body, async |request: RemoveVolumes| {
         if me.is_member() {
             check_removal(&*shared.backend, &me, &request).await?;
+            // A request that names no volume passes that check.
+            me.require_deployer()?;
         }
         shared.backend.remove_volumes(&asker, request).await
     })

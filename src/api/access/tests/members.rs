@@ -124,3 +124,15 @@ async fn only_deployers_of_a_project_see_its_secrets() {
         assert_eq!((status, seen.contains("c2VjcmV0")), (200, sees));
     }
 }
+
+#[tokio::test]
+async fn only_deployers_may_send_a_removal_that_names_no_volume() {
+    let running = Running::new().await;
+    let request = "POST /v1/volumes/remove HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
+                   content-length: 2\r\n\r\n{}";
+    for (role, is_refused) in [(Viewer, true), (Deployer, false)] {
+        running.backend.state().roles = BTreeMap::from([("shop".into(), role)]);
+        let (status, _) = converse(running.call(Role::Member), request).await;
+        assert_eq!(status == 403, is_refused, "{role}");
+    }
+}
