@@ -1,7 +1,7 @@
 # Everything a developer runs. Thin: what takes more than a line is in tests/cluster/*.sh.
 .DEFAULT_GOAL := help
 .PHONY: help setup build test test-engines test-upgrade chaos lint check docs parity behave export-check demo lab bench
-.PHONY: examples proxies package conform sim scale fuzz clean
+.PHONY: examples proxies api-fuzz package conform sim scale fuzz clean
 
 CARGO ?= cargo
 HOSTS ?=
@@ -38,7 +38,9 @@ test: ## Run every test, those on real Docker hosts included (needs Linux and ro
 test-engines: ## Run the cluster tests on Docker 28, and some on Docker 26 and the containerd image store
 	@code=0; run() { tests/cluster/engine.sh run "$$1" $(CARGO) test --locked -p muster --test cluster \
 		--no-fail-fast -- $$2 || code=1; }; \
-	run 28; run 28-containerd "engine:: transfers::"; run 26 engine::; exit $$code
+	run 28; run 28 "--ignored reachability::"; \
+	$(CARGO) test --locked -p muster --test cluster -- --ignored reachability:: || code=1; \
+	run 28-containerd "engine:: transfers::"; run 26 engine::; exit $$code
 
 # The first run builds the released version, which takes minutes. MUSTER_RELEASED=PATH uses an existing program.
 test-upgrade: ## Test a rolling upgrade from the released version and back
@@ -72,6 +74,9 @@ behave: setup build ## Compare what services see and reach with Docker Compose: 
 
 proxies: setup ## Compare labels on the ingress with the real Traefik and Caddy: SEEDS=200 SEED=1
 	@MUSTER_PROXIES_SEEDS=$(SEEDS) MUSTER_PROXIES_SEED=$(SEED) $(CARGO) test --workspace --locked --test proxies
+
+api-fuzz: setup build ## Send generated requests to the API as each role: SEED=1
+	@tests/schemathesis/run.sh --seed $(SEED)
 
 export-check: build ## Export a corpus and have schemas, helm and kubectl judge it: CORPUS=folder with files.tsv
 	@tests/kubernetes/run.sh "$(CORPUS)"

@@ -16,6 +16,7 @@ fi
 if has mypy "types of Python" "pipx install mypy"; then
   for tool in tests/behave tests/cluster/chaos tests/cluster/ingress_rate.py; do mypy --strict --no-error-summary "$tool"; done
   mypy --strict --no-error-summary --package tests.examples
+  mypy --strict --no-error-summary --ignore-missing-imports --allow-untyped-decorators --package tests.schemathesis
   # Playwright's types are only known after `make setup`.
   if [[ -x target/dashboard-tools/bin/python ]]; then
     libraries=(--python-executable target/dashboard-tools/bin/python)
