@@ -22,6 +22,11 @@ struct Line<'t> {
     text: &'t str,
 }
 
+/// Returns the first character of a text if it only looks like a space.
+pub(crate) fn leading_odd_space(text: &str) -> Option<char> {
+    text.chars().next().filter(|first| is_odd_space(*first))
+}
+
 /// Returns true for a character that looks like a space or is invisible, but is no space in YAML.
 pub(crate) fn is_odd_space(character: char) -> bool {
     let is_plain = character.is_ascii() || character == '\u{85}';

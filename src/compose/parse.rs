@@ -227,7 +227,7 @@ impl<'r> Builder<'r> {
         parent.n_nodes += n_nodes;
         parent.height = parent.height.max(height + 1);
         if let Items::Map { key: None, .. } = &parent.items
-            && let Some(space) = begins_oddly(&node)
+            && let Some(space) = node.as_text().and_then(copied::leading_odd_space)
         {
             // Everything after it is misplaced as well.
             copied::refuse_odd_space(node.at, space, self.report);
@@ -296,11 +296,6 @@ impl<'r> Builder<'r> {
             drop(pending.hint(hint));
         }
     }
-}
-
-/// Returns the first character of a text if it only looks like a space.
-fn begins_oddly(node: &Node) -> Option<char> {
-    node.as_text()?.chars().next().filter(|first| copied::is_odd_space(*first))
 }
 
 fn narrow(value: usize) -> u32 {
