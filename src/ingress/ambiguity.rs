@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use muster_core::model::Route;
 
+use crate::lookup::{Lookup, Spelling};
 use crate::path::{escapes_root, is_plain, readings};
 use crate::rewrite::split;
-use crate::table::{Found, Lookup, Spelling, Table};
+use crate::table::{Found, Table};
 
 /// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
 /// other credentials or would not be served at all. `is_divided` is the result of [`Table::is_divided`].

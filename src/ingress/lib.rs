@@ -31,6 +31,7 @@ mod headers;
 mod hello;
 mod listen;
 mod local;
+mod lookup;
 mod matcher;
 mod pages;
 mod password;

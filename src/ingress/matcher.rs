@@ -1,16 +1,14 @@
 //! Evaluates the rules of routes from labels: conditions on requests, and redirects by regular expression.
 
+use hyper::StatusCode;
 use hyper::header::{HOST, HeaderName};
-use hyper::{Response, StatusCode};
 use ipnet::IpNet;
 use muster_core::model::{Matcher, PathMatch, REGEX_SIZE_MAX, RegexRedirect, Route, host_matches};
 use regex_lite::{Regex, RegexBuilder};
 
-use crate::body::Download;
-use crate::pages::redirect;
+use crate::lookup::{Lookup, Spelling};
 use crate::path::decode;
 use crate::pattern::Pattern;
-use crate::table::{Lookup, Spelling};
 
 /// A [`Matcher`] with its paths and regular expressions compiled.
 #[derive(Debug)]
@@ -113,12 +111,12 @@ impl UrlRedirect {
         Ok(Self { regex: regex(&from.regex)?, replacement: from.replacement.clone(), status })
     }
 
-    /// Returns the redirect for a normalized request, unless its URL stays the same.
-    pub(crate) fn apply(&self, lookup: Lookup<'_>) -> Option<Response<Download>> {
+    /// Returns the status and target for a normalized request, unless its URL stays the same.
+    pub(crate) fn apply(&self, lookup: Lookup<'_>) -> Option<(StatusCode, String)> {
         let scheme = if lookup.client.is_secure() { "https" } else { "http" };
         let host = lookup.request.headers.get(HOST)?.to_str().ok()?;
         let url = format!("{scheme}://{host}{}", lookup.request.uri);
         let to = self.regex.replace(&url, &self.replacement);
-        (to != url).then(|| redirect(self.status, &to))
+        (to != url).then(|| (self.status, to.into_owned()))
     }
 }

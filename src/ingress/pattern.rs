@@ -2,8 +2,8 @@
 
 use muster_core::model::{PathMatch, Route, RouteOrigin};
 
+use crate::lookup::Spelling;
 use crate::path::{decode, for_routing, normalize};
-use crate::table::Spelling;
 
 /// The path of a route, prepared for comparisons.
 #[derive(Debug)]

@@ -20,9 +20,10 @@ use crate::filter::{self, Refusal};
 use crate::forward::{Failure, Served, forward};
 use crate::headers::{Client, ask_upgrade, change, strip_connection, strip_path_overrides};
 use crate::local::Local;
+use crate::lookup::{Lookup, Spelling};
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::Busy;
-use crate::table::{Found, Lookup, Site, Spelling, Table};
+use crate::table::{Found, Site, Table};
 use crate::target::{self, Target};
 use crate::tunnel::join;
 use crate::upload::Upload;
@@ -113,8 +114,8 @@ fn route(
     if is_ambiguous(table, lookup, &site.route, is_divided) {
         return ambiguous();
     }
-    if let Some(response) = site.redirects.iter().find_map(|redirect| redirect.apply(lookup)) {
-        return Err(response.into());
+    if let Some((status, to)) = site.redirects.iter().find_map(|redirect| redirect.apply(lookup)) {
+        return Err(redirect(status, &to).into());
     }
     let needs_true_path = site.route.filters.forward_auth.is_some() || is_divided;
     if needs_true_path && !site.trusts(client.address) {

@@ -6,13 +6,12 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use hyper::header::{HeaderName, HeaderValue};
-use hyper::http::request::Parts;
 use muster_core::model::{
     AppName, Filters, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
 };
 
 use crate::counters::{AllCounters, Counters};
-use crate::headers::Client;
+use crate::lookup::{Lookup, Spelling};
 use crate::matcher::{Condition, UrlRedirect, compile};
 use crate::path::for_routing;
 use crate::pattern::Pattern;
@@ -28,28 +27,6 @@ pub(crate) struct Table {
     pub(crate) has_passthrough: bool,
     /// Whether some routes have a rank.
     has_ranks: bool,
-}
-
-/// What a route is selected by.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Lookup<'r> {
-    /// The host name in lower case, without a port.
-    pub(crate) host: &'r str,
-    /// The path, with its escapes.
-    pub(crate) path: &'r str,
-    /// The request, for its method, query and headers.
-    pub(crate) request: &'r Parts,
-    /// The connection.
-    pub(crate) client: &'r Client,
-}
-
-/// How paths are compared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Spelling {
-    /// As routes are defined.
-    Exact,
-    /// Ignoring letter case and a trailing slash, as Express and ASP.NET do.
-    Lenient,
 }
 
 /// A route for one path.
@@ -330,6 +307,7 @@ fn header(name: &str, value: &str) -> Option<(HeaderName, Option<HeaderValue>)> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::headers::Client;
 
     fn route(host: &str, paths: &[&str], tls: RouteTls) -> Route {
         let paths = paths.iter().map(|path| PathMatch::Prefix((*path).to_owned())).collect();

@@ -1,8 +1,9 @@
 //! Main loop: applies each new intent, and checks every two seconds whether the kernel's configuration is still
 //! correct. A failed step is retried with backoff and does not block the others.
 
+mod step;
+
 use std::collections::BTreeSet;
-use std::future::Future;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::step::{Attempt, Step};
 use super::device::{self, Link};
 use super::forward::{Family, Forwarding};
 use super::netlink::with_handle;
@@ -31,8 +33,6 @@ use muster_runtime::supervisor::Supervisor;
 /// Interval between checks. Each takes a few milliseconds if nothing has changed. Rules deleted by another program must
 /// be restored within two seconds.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Maximum backoff for a failed step.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Runs until dropped or until the sender of intents is closed. Reports the applied configuration.
 pub(super) async fn run(
@@ -376,13 +376,6 @@ impl Rules<'_> {
     }
 }
 
-/// Result of an attempt to run a step.
-enum Attempt<T> {
-    Done(T),
-    /// The error of this round, or of the last attempt while the step is backing off.
-    Failed(String),
-}
-
 /// Problems reported by a successful step.
 trait Problems {
     fn problems(self) -> Vec<String>;
@@ -400,85 +393,9 @@ impl Problems for Ground {
     }
 }
 
-/// Retry state of a step.
-#[derive(Debug, Default)]
-struct Step {
-    failed: Option<Failed>,
-}
-
-#[derive(Debug)]
-struct Failed {
-    words: String,
-    pause: Duration,
-    again: Instant,
-}
-
-impl Step {
-    async fn attempt<T>(
-        &mut self,
-        work: impl Future<Output = Result<T, NetworkError>>,
-    ) -> Attempt<T> {
-        if let Some(failed) = &self.failed
-            && Instant::now() < failed.again
-        {
-            return Attempt::Failed(failed.words.clone());
-        }
-        match work.await {
-            Ok(done) => {
-                self.failed = None;
-                Attempt::Done(done)
-            }
-            Err(error) => {
-                let pause = self.failed.as_ref().map_or(PERIOD, |failed| failed.pause * 2);
-                let pause = pause.min(PAUSE_MAX);
-                let words = error.words();
-                let again = Instant::now() + pause;
-                self.failed = Some(Failed { words: words.clone(), pause, again });
-                Attempt::Failed(words)
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    async fn fail() -> Result<(), NetworkError> {
-        Err(NetworkError::NotRoot)
-    }
-
-    async fn succeed() -> Result<(), NetworkError> {
-        Ok(())
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn what_fails_is_tried_less_and_less_often_until_it_works() {
-        let mut step = Step::default();
-        let mut tries = Vec::new();
-        let start = Instant::now();
-        while start.elapsed() < Duration::from_secs(600) {
-            let mut tried = false;
-            let attempt = step
-                .attempt(async {
-                    tried = true;
-                    fail().await
-                })
-                .await;
-            assert!(matches!(attempt, Attempt::Failed(_)));
-            if tried {
-                tries.push(start.elapsed().as_secs());
-            }
-            tokio::time::sleep(PERIOD).await;
-        }
-        let pauses: Vec<u64> = tries.windows(2).map(|pair| pair[1] - pair[0]).collect();
-        assert!(pauses.is_sorted(), "{pauses:?}");
-        assert_eq!(pauses.first(), Some(&1));
-        assert_eq!(pauses.last(), Some(&60));
-        tokio::time::sleep(PAUSE_MAX).await;
-        assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
-        assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
-    }
 
     #[test]
     fn a_problem_is_told_once_and_again_when_it_comes_back() {

@@ -88,7 +88,7 @@ fn variables_have_limits() {
     refused(&[("compose.yaml", WEB.to_owned()), env], "larger than 16 MiB");
     let services = numbered(400, |i| format!("  s{i}: {{image: a, env_file: all.env}}\n"));
     let env = ("all.env", format!("A={}\n", "x".repeat(700_000)));
-    refused(&[("compose.yaml", format!("services:\n{services}")), env], "more than 256 MiB");
+    refused(&[("compose.yaml", format!("services:\n{services}")), env], "more than 64 MiB");
 }
 
 #[test]

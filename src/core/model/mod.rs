@@ -63,6 +63,7 @@ mod url;
 mod usage;
 mod vertical;
 mod volume_backup;
+mod waiting;
 
 pub use adoption::*;
 pub use alert::*;
@@ -120,3 +121,4 @@ pub use url::*;
 pub use usage::*;
 pub use vertical::*;
 pub use volume_backup::*;
+pub use waiting::*;

@@ -72,6 +72,15 @@ enum Block {
     Route,
 }
 
+/// What has happened to a branch in the current block.
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    /// Whether a `handle` has taken it. Only the first one that matches does.
+    is_handled: bool,
+    /// Whether the previous directive applied to it. Caddy joins adjacent directives with the same matcher.
+    was_selected: bool,
+}
+
 /// Returns true for a directive that may refuse requests before they get to the container.
 pub(super) fn is_guard(name: &str, directive: &Directive<'_>) -> bool {
     !is_passive(name, directive) && !LEADING.contains(&name)
@@ -88,6 +97,16 @@ impl Branch {
     fn close(&mut self) {
         self.route = Route { filters: Filters::deny_all(), ..Route::default() };
         self.is_done = true;
+    }
+
+    /// Moves it to the place of a directive of the site that has applied to it.
+    fn raise_rank<'a>(&mut self, (name, directive): (&str, &Directive<'a>), named: &Named<'_, 'a>) {
+        if is_guard(name, directive) && !self.is_done {
+            self.rank = order::GUARDED;
+        } else if !is_passive(name, directive) {
+            self.rank =
+                self.rank.max(order::rank((name, directive), named, self.route.is_protected()));
+        }
     }
 
     /// Returns the prefix that has been removed from the path.
@@ -154,26 +173,30 @@ impl<'n> Flow<'n> {
         if kind != Block::Route {
             order::sort(&mut directives, &named);
         }
-        // Each branch with whether a `handle` of this block has taken it: only the first one that matches does.
-        let mut branches = vec![(branch, false)];
+        let mut branches = vec![(branch, Progress::default())];
+        let mut previous = None;
         for (name, directive) in directives {
             let is_handle = matches!(name, "handle" | "handle_path");
-            for (branch, is_handled) in std::mem::take(&mut branches) {
-                if branch.is_done || is_handle && is_handled {
-                    branches.push((branch, is_handled));
+            let selector = Some((directive.split_matcher().0, is_handle));
+            let is_joined = std::mem::replace(&mut previous, selector) == selector;
+            for (branch, progress) in std::mem::take(&mut branches) {
+                let is_selected = is_joined && progress.was_selected;
+                let passed = Progress { was_selected: false, ..progress };
+                if branch.is_done || is_handle && progress.is_handled && !is_selected {
+                    branches.push((branch, passed));
                     continue;
                 }
-                let (selected, rest) = self.directive((name, directive), branch, &named)?;
+                let (selected, rest) =
+                    self.directive((name, directive), (branch, is_selected), &named)?;
                 for mut branch in selected {
-                    if kind == Block::Site && !is_passive(name, directive) {
-                        let rank =
-                            order::rank((name, directive), &named, branch.route.is_protected());
-                        let is_guard = is_guard(name, directive) && !branch.is_done;
-                        branch.rank = branch.rank.max(if is_guard { order::GUARDED } else { rank });
+                    if kind == Block::Site {
+                        branch.raise_rank((name, directive), &named);
                     }
-                    branches.push((branch, is_handled || is_handle));
+                    let is_handled = progress.is_handled || is_handle;
+                    let was_selected = !is_passive(name, directive);
+                    branches.push((branch, Progress { is_handled, was_selected }));
                 }
-                branches.extend(rest.map(|rest| (rest, is_handled)));
+                branches.extend(rest.map(|rest| (rest, passed)));
             }
             if branches.len() > BRANCHES_MAX {
                 return None;
@@ -183,10 +206,11 @@ impl<'n> Flow<'n> {
     }
 
     /// Applies a directive to the requests of a branch that it selects. Also returns the branch of the others.
+    /// `is_selected` says that its matcher is known to hold.
     fn directive<'d, 'a>(
         &mut self,
         (name, directive): (&str, &'d Directive<'a>),
-        mut branch: Branch,
+        (mut branch, is_selected): (Branch, bool),
         named: &Named<'d, 'a>,
     ) -> Option<(Vec<Branch>, Option<Branch>)> {
         self.budget.spend_on(&(directive, &branch.route, &branch.condition))?;
@@ -199,7 +223,8 @@ impl<'n> Flow<'n> {
             split if name == "rewrite" && !split.1.is_empty() => split,
             _ => ("", directive.arguments),
         };
-        let Selection { matcher, is_exact } = named.select(token, branch.stripped());
+        let Selection { matcher, is_exact } =
+            named.select(if is_selected { "" } else { token }, branch.stripped());
         self.budget.spend_on_matcher(&matcher)?;
         let rest = (!branch.is_within(&matcher)).then(|| branch.clone());
         branch.condition = all([branch.condition, matcher]);
@@ -208,6 +233,9 @@ impl<'n> Flow<'n> {
         }
         let result = match name {
             _ if !is_exact => Err(format!("its matcher `{token}` is not supported")),
+            "handle_path" if is_selected && !branch.stripped().is_empty() => {
+                Err(format!("`handle_path {token}` follows a block with the same matcher"))
+            }
             "handle" | "handle_path" | "route" => {
                 match enter((name, token, arguments), &mut branch) {
                     Ok(kind) => return Some((self.block((directive, kind), branch, named)?, rest)),

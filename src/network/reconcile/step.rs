@@ -1,0 +1,99 @@
+//! Retries a failed step of the main loop with backoff.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::PERIOD;
+use crate::NetworkError;
+
+/// Maximum backoff for a failed step.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Result of an attempt to run a step.
+pub(super) enum Attempt<T> {
+    Done(T),
+    /// The error of this round, or of the last attempt while the step is backing off.
+    Failed(String),
+}
+
+/// Retry state of a step.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    failed: Option<Failed>,
+}
+
+#[derive(Debug)]
+struct Failed {
+    words: String,
+    pause: Duration,
+    again: Instant,
+}
+
+impl Step {
+    pub(super) async fn attempt<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, NetworkError>>,
+    ) -> Attempt<T> {
+        if let Some(failed) = &self.failed
+            && Instant::now() < failed.again
+        {
+            return Attempt::Failed(failed.words.clone());
+        }
+        match work.await {
+            Ok(done) => {
+                self.failed = None;
+                Attempt::Done(done)
+            }
+            Err(error) => {
+                let pause = self.failed.as_ref().map_or(PERIOD, |failed| failed.pause * 2);
+                let pause = pause.min(PAUSE_MAX);
+                let words = error.words();
+                let again = Instant::now() + pause;
+                self.failed = Some(Failed { words: words.clone(), pause, again });
+                Attempt::Failed(words)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn fail() -> Result<(), NetworkError> {
+        Err(NetworkError::NotRoot)
+    }
+
+    async fn succeed() -> Result<(), NetworkError> {
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_fails_is_tried_less_and_less_often_until_it_works() {
+        let mut step = Step::default();
+        let mut tries = Vec::new();
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_secs(600) {
+            let mut tried = false;
+            let attempt = step
+                .attempt(async {
+                    tried = true;
+                    fail().await
+                })
+                .await;
+            assert!(matches!(attempt, Attempt::Failed(_)));
+            if tried {
+                tries.push(start.elapsed().as_secs());
+            }
+            tokio::time::sleep(PERIOD).await;
+        }
+        let pauses: Vec<u64> = tries.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert!(pauses.is_sorted(), "{pauses:?}");
+        assert_eq!(pauses.first(), Some(&1));
+        assert_eq!(pauses.last(), Some(&60));
+        tokio::time::sleep(PAUSE_MAX).await;
+        assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
+        assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
+    }
+}
