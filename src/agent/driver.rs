@@ -250,7 +250,7 @@ impl<E: Engine> Hands<E> {
     }
 }
 
-/// Delays an operation that starts a container until the firewall rules exist. After a reboot there are none, and Docker
+/// Delays the start of a container until the firewall rules exist. After a reboot there are none, and Docker
 /// does not protect our bridges.
 async fn await_firewall(
     mut has_firewall: watch::Receiver<bool>,

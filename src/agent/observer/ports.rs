@@ -10,7 +10,7 @@ use crate::logic::core::Core;
 use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 use crate::network;
 
-/// Returns the ports for host mode and for the ingress that other programs use. Ignores containers that muster replaces.
+/// Returns the ports for host mode and the ingress that other programs use. Ignores containers that muster replaces.
 pub(super) async fn taken<E: Engine>(
     core: &CoreHandle,
     adoptions: &Adoptions<E>,
