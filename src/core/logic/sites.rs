@@ -26,21 +26,7 @@ pub(super) fn sites(view: &ClusterView<'_>, apps: &[App<'_>]) -> Sites {
             }
         }
     }
-    Sites { routes: without_idle_guards(routes) }
-}
-
-/// Removes the closed routes that no other route shares a host name with. They need neither ports nor certificates.
-fn without_idle_guards(routes: Vec<SiteRoute>) -> Vec<SiteRoute> {
-    let open = routes.iter().map(|site| &site.route).filter(|route| !route.is_closed());
-    let open: Vec<&Route> = open.collect();
-    let is_needed =
-        |route: &Route| !route.is_closed() || open.iter().any(|open| open.shares_host_with(route));
-    let needed: Vec<bool> = routes.iter().map(|site| is_needed(&site.route)).collect();
-    routes
-        .into_iter()
-        .zip(needed)
-        .filter_map(|(site, is_needed)| is_needed.then_some(site))
-        .collect()
+    Sites { routes }.without_idle_guards()
 }
 
 /// Returns the ready replicas, with the address on which each is expected to listen.
@@ -94,7 +80,7 @@ mod tests {
     use super::*;
     use crate::logic::endpoints::network_intent;
     use crate::logic::testing::{Cluster, deployment, revision};
-    use crate::model::{Filters, ForwardAuth};
+    use crate::model::{Filters, ForwardAuth, RouteOrigin};
 
     fn served(cluster: &Cluster) -> Vec<SiteRoute> {
         cluster.look(|view| network_intent(view, view.hosts[view.me].facts.subnet).sites.routes)
@@ -137,7 +123,24 @@ mod tests {
         };
         let open = site("*.example", Filters::default());
         let [below, apart] = ["a.example", "a.test"].map(|host| site(host, Filters::deny_all()));
-        assert_eq!(without_idle_guards(vec![below.clone(), apart, open.clone()]), [below, open]);
+        let sites = Sites { routes: vec![below.clone(), apart, open.clone()] };
+        assert_eq!(sites.without_idle_guards().routes, [below, open]);
+    }
+
+    #[test]
+    fn protected_route_is_closed_while_its_app_is_withheld() {
+        let cluster = cluster(Route::default());
+        let mut intent =
+            cluster.look(|view| network_intent(view, view.hosts[view.me].facts.subnet));
+        let open = intent.sites.routes[0].clone();
+        let labelled = |filters| SiteRoute {
+            route: Route { origin: RouteOrigin::Traefik, filters, ..open.route.clone() },
+            ..open.clone()
+        };
+        let password = Filters { users: vec!["anna:hash".to_owned()], ..Filters::default() };
+        intent.sites.routes.extend([labelled(password), labelled(Filters::default())]);
+        intent.withheld.insert(open.app.clone());
+        assert_eq!(intent.served_sites().routes, [open.clone(), labelled(Filters::deny_all())]);
     }
 
     #[test]

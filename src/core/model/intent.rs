@@ -7,7 +7,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::{Affinity, AppName, Contact, HostId, NetworkName, Protocol, RouteOrigin, Sites};
+use super::{
+    Affinity, AppName, Contact, Filters, HostId, NetworkName, Protocol, RouteOrigin, SiteRoute,
+    Sites,
+};
 
 /// The network configuration that a host should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,13 +70,19 @@ impl NetworkIntent {
         }
     }
 
-    /// Returns the web addresses that the ingress of this host may serve.
+    /// Returns the web addresses that the ingress of this host may serve. Protected routes that are withheld stay as
+    /// closed ones, so that no other route of their host serves their requests.
     pub fn served_sites(&self) -> Sites {
         let mut sites = self.sites.clone();
-        sites.routes.retain(|site| {
-            site.route.origin == RouteOrigin::Extension || !self.withheld.contains(&site.app)
+        sites.routes.retain_mut(|SiteRoute { app, route, .. }| {
+            if route.origin == RouteOrigin::Extension || !self.withheld.contains(app) {
+                return true;
+            }
+            let is_protected = route.is_protected();
+            route.filters = Filters::deny_all();
+            is_protected
         });
-        sites
+        sites.without_idle_guards()
     }
 
     /// Returns the affinity of a service address.

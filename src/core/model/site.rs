@@ -44,6 +44,19 @@ pub struct Sites {
     pub routes: Vec<SiteRoute>,
 }
 
+impl Sites {
+    /// Removes the closed routes that share no host name with an open one. They need neither ports nor certificates.
+    pub(crate) fn without_idle_guards(mut self) -> Self {
+        let routes = || self.routes.iter().map(|site| &site.route);
+        let open: Vec<&Route> = routes().filter(|route| !route.is_closed()).collect();
+        let is_needed =
+            |route: &Route| !route.is_closed() || open.iter().any(|it| it.shares_host_with(route));
+        let mut needed = routes().map(is_needed).collect::<Vec<_>>().into_iter();
+        self.routes.retain(|_| needed.next() == Some(true));
+        self
+    }
+}
+
 /// A route with the replicas that answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteRoute {
