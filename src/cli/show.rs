@@ -1,6 +1,6 @@
 //! Formats tables, sizes, ages, ports and states for users. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
@@ -182,7 +182,16 @@ pub(super) fn services(services: &[ServiceView], width: Option<u16>) -> String {
 fn ways_in(service: &ServiceView) -> String {
     let ports = ports(&service.ports);
     let ports = (!ports.is_empty()).then_some(ports);
-    service.urls.iter().cloned().chain(ports).collect::<Vec<_>>().join(", ")
+    // Routes with different rules can have the same URL.
+    let mut seen = BTreeSet::new();
+    service
+        .urls
+        .iter()
+        .filter(|url| seen.insert(*url))
+        .cloned()
+        .chain(ports)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Returns `2/3`, and how many replicas have completed.

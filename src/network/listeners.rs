@@ -41,10 +41,14 @@ pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
         known.clear();
     }
     sockets_at(protocol, address).into_iter().any(|(_, inode)| {
+        let link = format!("socket:[{inode}]");
+        if has_open(Path::new("/proc/self/fd"), &link) {
+            return false;
+        }
         if let Some(is_foreign) = known.get(&inode) {
             return *is_foreign;
         }
-        let found = is_foreign(&format!("socket:[{inode}]"));
+        let found = is_foreign(&link);
         known.extend(found.map(|is_foreign| (inode, is_foreign)));
         found == Some(true)
     })
@@ -53,9 +57,6 @@ pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
 /// Returns whether a socket belongs to another program than muster. `None` if no local process has it: it belongs to
 /// another network namespace, or was just closed.
 fn is_foreign(link: &str) -> Option<bool> {
-    if has_open(Path::new("/proc/self/fd"), link) {
-        return Some(false);
-    }
     let pid = process_with(link)?;
     // A child of the agent has its sockets until it executes its program.
     let is_child = command_line(pid) == command_line(std::process::id());

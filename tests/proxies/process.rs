@@ -51,7 +51,7 @@ pub(crate) fn free_addresses<const N: usize>(network: u8) -> [SocketAddr; N] {
 
 /// Prints a line that the test runner does not capture.
 pub(crate) fn say(line: &str) {
-    writeln!(std::io::stderr(), "{line}").unwrap();
+    _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Reports that a program is missing. In CI, that is a failure.
