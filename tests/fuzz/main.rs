@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use muster::compose::fuzzing::TARGETS;
 use muster::compose::{LoadOptions, load};
+use muster::logic::Rng;
 
 const WEB: &str = "services: {web: {image: a}}\n";
 
@@ -154,6 +155,37 @@ fn what_was_found_is_mended() {
             let bytes = fs::read(&file).unwrap();
             let outcome = std::panic::catch_unwind(|| target(&bytes));
             assert!(outcome.is_ok(), "{}", file.display());
+        }
+    }
+}
+
+/// Mutates the stored inputs of the ingress and the label parsers, without the nightly compiler that `make fuzz` needs.
+/// `MUSTER_MUTATIONS` sets the number of inputs for each target.
+#[test]
+fn mutated_paths_and_labels_keep_their_invariants() {
+    const TOKENS: &[u8] = b"/.%;\\2efF5c`\"(){}[]!&|*@,=:_^$ \n";
+    let found = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/found");
+    let n_inputs = std::env::var("MUSTER_MUTATIONS").map_or(500, |text| text.parse().unwrap());
+    let targets = muster::ingress::fuzzing::TARGETS.into_iter();
+    for (name, target) in targets.chain(muster::translate::ingress::fuzzing::TARGETS) {
+        let seeds: Vec<_> =
+            files(&found.join(name)).iter().map(|file| fs::read(file).unwrap()).collect();
+        let mut rng = Rng::new(1);
+        let mut below = |bound: usize| usize::try_from(rng.below(bound as u64)).unwrap();
+        for _ in 0..n_inputs {
+            let seed = &seeds[below(seeds.len())];
+            let mut input = seed.clone();
+            for _ in 0..=below(8) {
+                let (at, from) = (below(input.len() + 1), below(seed.len()));
+                let replacement = match below(4) {
+                    0 => seed[from..].iter().take(below(40)).copied().collect(),
+                    1 => "é".into(),
+                    _ => vec![TOKENS[below(TOKENS.len())]],
+                };
+                input.splice(at..input.len().min(at + below(3)), replacement);
+            }
+            let outcome = std::panic::catch_unwind(|| target(&input));
+            assert!(outcome.is_ok(), "{name}: {:?}", String::from_utf8_lossy(&input));
         }
     }
 }
