@@ -1,5 +1,5 @@
 //! Creates, lists and revokes join tokens and invitations, and checks them when they are used. Only the host that issued a
-//! token stores it. `validity` decides whether a token has ended with its creator.
+//! token stores it. `validity` decides whether its creator still has access.
 
 pub(super) mod validity;
 
@@ -48,7 +48,7 @@ impl<E: Engine> IssuedTokens for Agent<E> {
     }
 }
 
-/// Issues a token that ends with the access of `asker`.
+/// Issues a token that becomes invalid when `asker` loses access.
 ///
 /// # Errors
 ///
@@ -67,7 +67,7 @@ pub(super) async fn create<E: Engine>(
 }
 
 impl<E: Engine> Agent<E> {
-    /// Returns the tokens with which all hosts answer a request.
+    /// Sends a request to all hosts and collects the tokens in their responses.
     async fn ask_for_tokens(
         &self,
         cluster: &Cluster<E>,
@@ -87,7 +87,7 @@ impl<E: Engine> Agent<E> {
     ///
     /// # Errors
     ///
-    /// If the token has ended with its creator, or this host cannot rule that out.
+    /// If the token's creator has lost access, or this host cannot verify the token.
     pub(super) async fn check_token(
         &self,
         cluster: &Cluster<E>,
@@ -147,7 +147,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-/// Returns the tokens of this host that can still be used.
+/// Returns the valid tokens that this host has issued.
 pub(super) async fn list_here<E: Engine>(cluster: &Cluster<E>) -> Result<Vec<TokenView>, ApiError> {
     let (pin, now) = (cluster.transport.identity().pin(), cluster.core.now().wall);
     let mut all = on_disk(cluster, move |tokens| tokens.usable(pin, now)).await?;

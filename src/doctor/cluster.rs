@@ -35,7 +35,7 @@ pub fn judge_certificates(all: &WebAddressesView) -> Vec<Finding> {
     findings
 }
 
-/// Reports sites that the ingress leaves to another reverse proxy.
+/// Reports sites that are withheld because they have run behind another reverse proxy.
 pub fn judge_withheld(all: &WebAddressesView) -> Vec<Finding> {
     let reasons: BTreeSet<&String> = all.sites.iter().filter_map(|s| s.withheld.as_ref()).collect();
     let finding = |reason: &String| {

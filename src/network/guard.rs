@@ -1,8 +1,8 @@
 //! Generates the rules that check where a packet comes from, before its destination is translated. Pure, and the same
 //! for IPv4 and IPv6.
 //!
-//! The other rules identify a sender by its address. These make sure that the address is its own, and that the pool is
-//! only addressed from inside the cluster. Everybody else has to use a published port on an address of the host.
+//! The other rules identify a sender by its address. These drop spoofed source addresses, and packets for the pool
+//! from outside the cluster. External clients must use a published port on a host address.
 
 use ipnet::IpNet;
 

@@ -1,5 +1,5 @@
-//! Decides what a token depends on, and whether it has ended. A token depends on keys, never on names, so it stays
-//! invalid when a name is used again. Pure.
+//! Determines a token's dependencies and whether it is still valid. Tokens are bound to keys rather than names, so
+//! reusing a name does not revive them. Pure.
 
 use std::collections::BTreeSet;
 

@@ -60,7 +60,7 @@ pub(super) fn ipv6_addresses(view: &ClusterView<'_>) -> BTreeMap<Ipv4Addr, Ipv6A
         let has_ipv6 = |network| revision.networks.get(network).is_some_and(|spec| spec.ipv6);
         let services = plan.addresses.iter().filter(|item| has_ipv6(&item.network));
         all.extend(services.map(|item| (item.address, ipv6_address(item.address))));
-        // The rules must exist before the first container, also on a network without service addresses.
+        // The rules must exist before the first container starts, even on a network without service addresses.
         let blocks = me.facts.blocks.iter().filter(|b| b.app == plan.app && has_ipv6(&b.network));
         let starts = blocks.map(|block| block.subnet.network());
         all.extend(starts.map(|start| (start, ipv6_address(start))));

@@ -102,7 +102,7 @@ impl Matcher {
         }
     }
 
-    /// Returns true if it depends on nothing but the host name.
+    /// Returns true if it only tests the host name.
     pub fn is_about_hosts(&self) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().all(Self::is_about_hosts),

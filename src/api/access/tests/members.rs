@@ -126,7 +126,7 @@ async fn only_deployers_of_a_project_see_its_secrets() {
 }
 
 #[tokio::test]
-async fn only_deployers_may_send_a_removal_that_names_no_volume() {
+async fn empty_volume_removal_requires_the_deployer_role() {
     let running = Running::new().await;
     let request = "POST /v1/volumes/remove HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
                    content-length: 2\r\n\r\n{}";

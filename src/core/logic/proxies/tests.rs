@@ -120,7 +120,7 @@ fn removing_a_proxy_publishes_nothing_whichever_was_deployed_first() {
 }
 
 #[test]
-fn only_tcp_ports_of_the_ingress_make_a_proxy() {
+fn only_tcp_ports_80_and_443_count_as_a_proxy() {
     let others =
         [(8080, Protocol::Tcp, PortMode::Ingress), (443, Protocol::Udp, PortMode::Ingress)];
     let mut case = labelled();

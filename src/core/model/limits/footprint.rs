@@ -14,7 +14,7 @@ pub struct Footprint {
     pub bytes: u64,
     /// Number of members of its objects and arrays.
     pub values: u64,
-    /// Number of its objects and arrays that have members.
+    /// Number of non-empty objects and arrays.
     pub collections: u64,
 }
 
