@@ -35,3 +35,5 @@ pub mod api;
 pub mod cli;
 pub mod dashboard;
 pub mod doctor;
+
+mod deprecated;

@@ -17,6 +17,7 @@ use hickory_resolver::config::{
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError, NoRecords};
 
+pub use crate::deprecated::*;
 use crate::wire::Reply;
 
 /// The host's resolver configuration.

@@ -15,6 +15,7 @@
 //! ```
 
 pub mod answer;
+mod deprecated;
 pub mod forward;
 mod forwarders;
 #[doc(hidden)]
@@ -31,6 +32,7 @@ pub mod zone;
 pub use hickory_proto;
 
 pub use crate::answer::{Answer, Refusal, answer};
+pub use crate::deprecated::*;
 pub use crate::forward::{ForwardError, ForwardOptions, Forwarder, ResolvConf};
 pub use crate::limit::SOURCES_MAX;
 pub use crate::network::{Network, NetworkError};

@@ -19,6 +19,7 @@ pub use self::scalings::autoscale;
 use self::scalings::scaling;
 use self::standbys::tell_of_copies;
 use crate::api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
+pub use crate::deprecated::views::*;
 use crate::logic::core::Core;
 use crate::logic::drain::{Fate, leavers};
 use crate::logic::host_autoscaler;
@@ -152,12 +153,6 @@ pub fn revision(state: &State, app: &AppName) -> Result<SealedRevision, ApiError
 pub(super) fn too_old(host: &str) -> ApiError {
     ApiError::user(format!("host `{host}` runs an older version, which cannot do this"))
         .hint("upgrade muster on all hosts and try again")
-}
-
-/// Returns the error for an unknown app.
-#[deprecated = "use `ApiError::unknown_app`"]
-pub fn unknown_app(_: &State, app: &AppName) -> ApiError {
-    ApiError::unknown_app(app)
 }
 
 fn summary(

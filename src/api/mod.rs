@@ -236,9 +236,12 @@ pub trait WebAddresses: Send + Sync + 'static {
     /// Replaces that authority. All hosts then reissue the certificates that it has signed.
     async fn rotate_local_authority(
         &self,
-        asker: &Asker,
-        request: RotateLocalAuthority,
-    ) -> Result<LocalAuthorityRotated, ApiError>;
+        _asker: &Asker,
+        _request: RotateLocalAuthority,
+    ) -> Result<LocalAuthorityRotated, ApiError> {
+        // For implementations that were written before this method existed.
+        Err(ApiError::user("this agent cannot replace its authority for web addresses"))
+    }
     /// Changes the account that gets certificates from a public authority, or registers one.
     async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError>;
     /// Stores a certificate, which replaces others for its names.

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, HostNote, Told};
+pub use crate::deprecated::wire::*;
 use crate::docker::BoxStream;
 
 /// Maximum length of a line in a stream. A log line has at most 64 KiB, and escaping may expand a byte to six. BuildKit

@@ -143,7 +143,9 @@ use drop_in::Dialect;
 use elsewhere::Said;
 use errors::{CliError, Outcome};
 use printer::{Level, Printer};
-use state::Context;
+// Public in the first release, where it had no public fields or methods either.
+#[doc(hidden)]
+pub use state::Context;
 
 /// Runs a Docker Compose file on several machines
 #[derive(Debug, Parser)]

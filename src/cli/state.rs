@@ -13,7 +13,7 @@ use crate::api::client::{Client, Connect};
 
 /// The output, the cluster to use, and how to treat an interruption.
 #[derive(Debug)]
-pub(super) struct Context {
+pub struct Context {
     /// Writes the output.
     pub(super) printer: Printer,
     /// Socket of the local agent.

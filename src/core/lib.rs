@@ -2,3 +2,5 @@
 
 pub mod logic;
 pub mod model;
+
+mod deprecated;

@@ -12,6 +12,8 @@ pub mod steps;
 
 mod builds;
 mod compose;
+#[macro_use]
+mod deprecated;
 mod error;
 mod objects;
 mod programs;
@@ -320,6 +322,8 @@ pub trait Engine: ComposeEngine + Send + Sync + 'static {
 
     /// Returns the container's output.
     fn logs(&self, id: &str, options: LogOptions) -> BoxStream<Result<LogChunk, EngineError>>;
+
+    deprecated_engine_methods!();
 }
 
 /// Properties of an engine.

@@ -54,12 +54,15 @@ mod people;
 mod random;
 mod remote;
 
+mod deprecated;
+
 #[cfg(test)]
 mod testing;
 
 pub use audit::{Audit, By, Checked, Entry, Mutation};
 pub use clock::WallClock;
 pub use codes::MESSAGE_MAX;
+pub use deprecated::*;
 pub use encryption::{Encryption, StateKey};
 pub use identity::{Credentials, Grant, Identity, IdentityError, SavedKeys, Succession};
 pub use incoming::{Caller, Incoming};

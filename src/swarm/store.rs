@@ -29,6 +29,7 @@ pub use self::error::{ReadError, StoreError};
 use self::folder::Folder;
 use self::journal::{Batch, Files, Journal, OpenError};
 use super::encryption::Encryption;
+pub use crate::deprecated::store::*;
 use muster_core::logic::quarantine::attempt;
 use muster_core::model::{HostId, NetworkBlock, Record, RecordKey, SealedRevision, StoreWrite};
 

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 use super::coordinator::weight;
+pub use crate::deprecated::addresses::*;
 use crate::model::{HostId, stable_hash};
 
 /// Prefix length of a host's subnet.

@@ -57,6 +57,7 @@ use super::state::State;
 use super::transfers::Transfers;
 use super::view::{AnnouncedSince, Promotion, Watched};
 use super::{Rng, Want};
+pub use crate::deprecated::logic_core::*;
 use crate::model::{
     AppName, Fact, HostFacts, HostId, Moment, NameTable, NetworkIntent, NetworkName, RecordKey,
     StoreWrite, WallSeconds,

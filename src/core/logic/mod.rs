@@ -78,3 +78,5 @@ pub mod testing;
 
 pub use message::*;
 pub use rng::Rng;
+
+pub use crate::deprecated::logic::*;

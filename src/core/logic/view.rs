@@ -116,9 +116,9 @@ pub struct ClusterView<'a> {
     membership: &'a Membership,
     times: Option<(Moment, &'a Watched)>,
     /// The coordinator's current autoscaling decisions for the app; `None` for other observers.
-    pub(super) scalings: Option<&'a BTreeMap<ServiceName, Scaling>>,
+    pub(crate) scalings: Option<&'a BTreeMap<ServiceName, Scaling>>,
     /// The same for vertical scaling.
-    pub(super) sizes: Option<&'a BTreeMap<ServiceName, Sizing>>,
+    pub(crate) sizes: Option<&'a BTreeMap<ServiceName, Sizing>>,
     /// Volumes that users want to continue from a standby copy, with its host.
     pub(super) promoted: Option<&'a BTreeMap<String, Promotion>>,
     /// Requests for runs of each app, by the host that received them.

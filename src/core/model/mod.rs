@@ -122,3 +122,5 @@ pub use usage::*;
 pub use vertical::*;
 pub use volume_backup::*;
 pub use waiting::*;
+
+pub use crate::deprecated::model::*;
