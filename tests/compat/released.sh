@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# Builds the released version from the history of this repository, for upgrade tests and to record the tables
-# in this folder.
+# Builds a release from the history of this repository, for upgrade tests and to record the tables in `releases/`.
 set -euo pipefail
 
 COMPAT=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 REPOSITORY=$(realpath "$COMPAT/../..")
-COMMIT=$(<"$COMPAT/COMMIT")
 CACHE=$(realpath -m "${MUSTER_RELEASED_CACHE:-$REPOSITORY/target/released}")
-readonly COMPAT REPOSITORY COMMIT CACHE
+RELEASE=${2:-}
+readonly COMPAT REPOSITORY CACHE RELEASE SOURCE=$CACHE/source
 
 usage() {
   cat >&2 <<USAGE
-usage: released.sh COMMAND
-  program   build muster ${COMMIT:0:7} unless the cache has it, and print its path
-  record    write the tables in tests/compat with that version
+usage: released.sh COMMAND RELEASE
+  program   build the release unless the cache has it, and print the path of the program
+  record    write the tables in tests/compat/releases/RELEASE with the release itself
+releases: $(cd "$COMPAT/releases" && echo *)
 environment: MUSTER_RELEASED_CACHE (target/released), CARGO (cargo)
 USAGE
   exit 2
@@ -24,22 +24,36 @@ fail() {
   exit 1
 }
 
+# All releases share the source and target folders, so only one can be built at a time.
+lock_cache() {
+  mkdir -p "$CACHE"
+  exec 9>"$CACHE/lock"
+  flock 9
+}
+
 # Extracts the source into the cache. Shallow clones fetch the commit from `origin`.
 fetch_source() {
-  if ! git -C "$REPOSITORY" cat-file -e "$COMMIT^{commit}" 2>/dev/null; then
-    git -C "$REPOSITORY" fetch --quiet --depth 1 origin "$COMMIT" ||
-      fail "cannot fetch commit $COMMIT, which this clone lacks: try \`git fetch --unshallow\`"
+  local commit
+  commit=$(<"$COMPAT/releases/$RELEASE/COMMIT")
+  if ! git -C "$REPOSITORY" cat-file -e "$commit^{commit}" 2>/dev/null; then
+    git -C "$REPOSITORY" fetch --quiet --depth 1 origin "$commit" ||
+      fail "cannot fetch commit $commit, which this clone lacks: try \`git fetch --unshallow\`"
   fi
-  mkdir -p "$CACHE/source"
-  git -C "$REPOSITORY" archive "$COMMIT" | tar -x -C "$CACHE/source"
+  rm -rf "$SOURCE"
+  mkdir -p "$SOURCE"
+  # With the commit's old timestamps, Cargo would reuse crates that it built from another release.
+  git -C "$REPOSITORY" archive "$commit" | tar -x --touch -C "$SOURCE"
 }
 
 in_source() { # ARGUMENT… of cargo
-  (cd "$CACHE/source" && CARGO_TARGET_DIR=$CACHE/target "${CARGO:-cargo}" "$@")
+  (cd "$SOURCE" && CARGO_TARGET_DIR=$CACHE/target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 \
+    CARGO_PROFILE_TEST_DEBUG=0 "${CARGO:-cargo}" "$@" 9>&-)
 }
 
 cmd_program() {
-  local program=$CACHE/muster-${COMMIT:0:12}
+  local program=$CACHE/muster-$RELEASE
+  [[ -x $program ]] || lock_cache
+  # Another process may have built it while this one waited for the lock.
   if [[ ! -x $program ]]; then
     fetch_source
     in_source build --locked --package muster --bin muster >&2
@@ -50,18 +64,21 @@ cmd_program() {
 }
 
 cmd_record() {
+  lock_cache
   fetch_source
-  rm -rf "$CACHE/source/tests/compat"
-  cp -r "$COMPAT" "$CACHE/source/tests/compat"
+  rm -rf "$SOURCE/tests/compat"
+  cp -r "$COMPAT" "$SOURCE/tests/compat"
   # The tests in tests/compat use it.
-  cp "$REPOSITORY/tests/cli/harness.rs" "$CACHE/source/tests/cli/harness.rs"
-  MUSTER_COMPAT_RECORD=1 in_source test --locked --package muster --test compat -- --test-threads=1 \
+  cp "$REPOSITORY/tests/cli/harness.rs" "$SOURCE/tests/cli/harness.rs"
+  # It uses the names of later releases too.
+  sed -i '/^mod library;$/d' "$SOURCE/tests/compat/main.rs"
+  MUSTER_COMPAT_RECORD=$RELEASE in_source test --locked --package muster --test compat -- --test-threads=1 \
     options:: routes:: scenarios::
-  (cd "$CACHE/source/tests/compat" && find . -name '*.tsv' -o -name '*.jsonl' | tar -c --files-from=-) |
-    tar -x -C "$COMPAT"
+  cp -r "$SOURCE/tests/compat/releases/$RELEASE" "$COMPAT/releases/"
 }
 
-case ${1:-} in
+[[ $# == 2 && -f $COMPAT/releases/$RELEASE/COMMIT ]] || usage
+case $1 in
   program | record) "cmd_$1" ;;
   *) usage ;;
 esac
