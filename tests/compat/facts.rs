@@ -1,20 +1,25 @@
-//! Facts about a program, one per line, and the tables of facts that the released version wrote. A later
-//! version may add facts but must keep the old ones.
+//! Facts about a program, one per line, and the tables of facts that each release wrote. A later version may add facts
+//! but must keep the old ones.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// If this is `1`, tests write the tables instead of comparing with them. Set by `released.sh record`.
+/// The folders in `releases`, oldest first.
+pub(crate) const RELEASES: [&str; 2] = ["08e459d", "1daf47a"];
+
+/// If this names a release, tests write its tables instead of comparing with them. Set by `released.sh record`.
 const RECORD: &str = "MUSTER_COMPAT_RECORD";
 
 /// Lines of tab-separated columns.
 pub(crate) type Facts = BTreeSet<String>;
 
-/// Returns true while the released version writes its tables.
-pub(crate) fn recording() -> bool {
-    std::env::var_os(RECORD).is_some_and(|value| value == "1")
+/// Returns the release that is writing its tables, if any.
+pub(crate) fn recording() -> Option<&'static str> {
+    let name = std::env::var(RECORD).ok()?;
+    let release = RELEASES.into_iter().find(|release| *release == name);
+    Some(release.unwrap_or_else(|| panic!("add `{name}` to `RELEASES`")))
 }
 
 /// Returns the path of a file or folder in `tests/compat`.
@@ -22,34 +27,53 @@ pub(crate) fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat").join(name)
 }
 
-/// Returns the lines of a table that `facts` lacks, each after the name of the table.
-pub(crate) fn missing(table: &str, facts: &Facts) -> Vec<String> {
-    if recording() {
-        let lines: String = facts.iter().map(|fact| format!("{fact}\n")).collect();
-        std::fs::write(path(table), lines).unwrap();
+/// Returns the path of a file or folder that a release wrote.
+pub(crate) fn released(release: &str, name: &str) -> PathBuf {
+    path("releases").join(release).join(name)
+}
+
+/// Returns the lines that `facts` lacks from a table of these releases, each after the name of its file.
+///
+/// The table of a release only has the lines that those before it in `releases` do not have.
+pub(crate) fn missing(releases: &[&str], table: &str, facts: &Facts) -> Vec<String> {
+    if let Some(recorded) = recording() {
+        let earlier = releases.iter().take_while(|release| **release != recorded);
+        let known: Facts = earlier.flat_map(|release| read(release, table)).collect();
+        write(recorded, table, facts.difference(&known));
         return Vec::new();
     }
-    let released = read(table);
-    assert!(!released.is_empty(), "`{table}` is empty");
-    released.difference(facts).map(|fact| format!("{table}: {fact}")).collect()
+    assert!(!read(releases[0], table).is_empty(), "`{}/{table}` is empty", releases[0]);
+    let lost = |release: &&str| -> Vec<String> {
+        let lines = read(release, table);
+        lines.difference(facts).map(|fact| format!("{release}/{table}: {fact}")).collect()
+    };
+    releases.iter().flat_map(lost).collect()
+}
+
+/// Returns the content of a file that a release wrote.
+pub(crate) fn text(release: &str, name: &str) -> String {
+    let text = std::fs::read_to_string(released(release, name));
+    text.unwrap_or_else(|error| panic!("cannot read `{release}/{name}`: {error}"))
 }
 
 /// Returns the lines of a table.
-pub(crate) fn read(table: &str) -> Facts {
-    let text = std::fs::read_to_string(path(table));
-    let text = text.unwrap_or_else(|error| panic!("cannot read `{table}`: {error}"));
-    text.lines().map(str::to_owned).collect()
+pub(crate) fn read(release: &str, table: &str) -> Facts {
+    text(release, table).lines().map(str::to_owned).collect()
+}
+
+/// Writes a file of the release that is recording.
+pub(crate) fn write(release: &str, name: &str, lines: impl Iterator<Item = impl AsRef<str>>) {
+    let file = released(release, name);
+    std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+    let text: String = lines.map(|line| format!("{}\n", line.as_ref())).collect();
+    std::fs::write(file, text).unwrap();
 }
 
 /// Fails and lists the facts if any are missing.
 #[track_caller]
 pub(crate) fn none_missing(missing: &[String]) {
     let n = missing.len();
-    assert!(
-        n == 0,
-        "{n} facts about the released version are no longer true:\n{}",
-        missing.join("\n")
-    );
+    assert!(n == 0, "{n} facts about a release are no longer true:\n{}", missing.join("\n"));
 }
 
 /// Returns the fields of a JSON value with their types, such as `replicas[].host string`.
@@ -124,4 +148,22 @@ fn fields_and_values_are_told_by_their_paths() {
     let all = [&all[..], &["a[].at number", "c object"]].concat();
     assert_eq!(fields(&value), all);
     assert_eq!(values(&value), ["a[0].b=1", "a[1].at=[TIME]", "c={}"]);
+}
+
+#[test]
+fn every_release_folder_is_listed() {
+    let folders = std::fs::read_dir(path("releases")).unwrap();
+    let folders = folders.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    assert_eq!(folders.collect::<Facts>(), RELEASES.map(str::to_owned).into());
+}
+
+#[test]
+fn a_lost_fact_is_reported_for_each_release() {
+    let all: Facts = RELEASES.iter().flat_map(|release| read(release, "routes.tsv")).collect();
+    for release in RELEASES {
+        let mut facts = all.clone();
+        let lost = facts.take(read(release, "routes.tsv").first().unwrap()).unwrap();
+        let expected = [format!("{release}/routes.tsv: {lost}")];
+        assert_eq!(missing(&RELEASES, "routes.tsv", &facts), expected);
+    }
 }

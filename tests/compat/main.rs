@@ -1,7 +1,7 @@
-//! Compatibility with the released version: commands, options, exit codes, JSON fields, API requests, `x-`
-//! keys in a Compose file, and state on disk.
+//! Compatibility with each release: commands, options, exit codes, JSON fields, API requests, `x-` keys in a Compose
+//! file, state on disk, and the Rust library.
 //!
-//! The released version itself wrote the tables (`released.sh record`) and the state (`state.sh`). Never edit
+//! The releases themselves wrote the tables (`released.sh record`) and the state (`state.sh`) in `releases`. Never edit
 //! them by hand. If a test reports a missing line, this version breaks something: fix the program.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
@@ -10,6 +10,8 @@ mod facts;
 #[path = "../cli/harness.rs"]
 #[allow(dead_code, reason = "it is made for the tests of the command line, and has more")]
 mod harness;
+mod library;
+mod machine;
 mod options;
 mod replay;
 mod routes;

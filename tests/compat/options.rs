@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command, CommandFactory};
 use muster::cli::Cli;
 
-use crate::facts::{Facts, missing, none_missing};
+use crate::facts::{Facts, RELEASES, missing, none_missing};
 
 #[test]
 fn every_command_and_option_is_there() {
@@ -11,7 +11,7 @@ fn every_command_and_option_is_there() {
     root.build();
     let mut facts = Facts::new();
     describe(&root, "muster", &mut facts);
-    none_missing(&missing("options.tsv", &facts));
+    none_missing(&missing(&RELEASES, "options.tsv", &facts));
 }
 
 fn describe(command: &Command, path: &str, facts: &mut Facts) {

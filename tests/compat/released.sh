@@ -70,8 +70,8 @@ cmd_record() {
   cp -r "$COMPAT" "$SOURCE/tests/compat"
   # The tests in tests/compat use it.
   cp "$REPOSITORY/tests/cli/harness.rs" "$SOURCE/tests/cli/harness.rs"
-  # It uses the names of later releases too.
-  sed -i '/^mod library;$/d' "$SOURCE/tests/compat/main.rs"
+  # These record nothing, and use names from later releases.
+  sed -i -E '/^mod (library|machine|state);$/d' "$SOURCE/tests/compat/main.rs"
   MUSTER_COMPAT_RECORD=$RELEASE in_source test --locked --package muster --test compat -- --test-threads=1 \
     options:: routes:: scenarios::
   cp -r "$SOURCE/tests/compat/releases/$RELEASE" "$COMPAT/releases/"

@@ -1,5 +1,5 @@
 //! Records the API requests that a command line sends to a fake agent, and replays recorded requests: an
-//! agent of this version must understand the command line of the released one.
+//! agent of this version must understand the command line of each release.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -9,13 +9,13 @@ use axum::http::{Request, StatusCode};
 use muster::api::Asker;
 use muster::api::fake::FakeBackend;
 use muster::api::router::router;
-use muster::model::{HostId, Role};
+use muster::model::HostId;
 use muster::swarm::Caller;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
-use crate::facts::{Facts, missing, none_missing, read, recording};
+use crate::facts::{Facts, RELEASES, missing, none_missing, read, recording};
 
 const TABLE: &str = "routes.tsv";
 const METHODS: [&str; 2] = ["GET", "POST"];
@@ -25,7 +25,7 @@ const RESPONSE_MAX: usize = 1 << 20;
 
 #[test]
 fn every_route_is_there_for_those_who_could_ask() {
-    let paths = if recording() { in_source() } else { in_table() };
+    let paths = if recording().is_some() { in_source() } else { in_table() };
     assert!(!paths.is_empty(), "there are no routes");
     let runtime = Runtime::new().unwrap();
     let agent = router(Arc::new(FakeBackend::new()), CancellationToken::new());
@@ -39,24 +39,22 @@ fn every_route_is_there_for_those_who_could_ask() {
             }
         }
     }
-    none_missing(&missing(TABLE, &facts));
+    none_missing(&missing(&RELEASES, TABLE, &facts));
 }
 
-fn askers() -> [(&'static str, Asker); 3] {
-    let caller = |role| {
-        Asker::Operator(Caller {
+fn askers() -> Vec<(&'static str, Asker)> {
+    // By name, because the first release also compiles this file, and has no members.
+    let people = ["operator", "viewer", "member"].into_iter().filter_map(|name| {
+        let caller = Caller {
             id: HostId::new("0".repeat(32)),
             public_key: [0; 32],
             name: "one".to_owned(),
-            role,
+            role: serde_json::from_value(name.into()).ok()?,
             address: SocketAddr::from(([192, 0, 2, 1], 7400)),
-        })
-    };
-    [
-        ("socket", Asker::Local),
-        ("operator", caller(Role::Operator)),
-        ("viewer", caller(Role::Viewer)),
-    ]
+        };
+        Some((name, Asker::Operator(caller)))
+    });
+    people.chain([("socket", Asker::Local)]).collect()
 }
 
 /// Returns true if the route exists and lets `asker` in. Its answer may be an error.
@@ -74,13 +72,17 @@ async fn ask(agent: &Router, method: &str, path: &str, asker: &Asker) -> (Status
 }
 
 fn in_table() -> Vec<String> {
-    let paths = read(TABLE).into_iter().map(|line| line.split('\t').nth(1).unwrap().to_owned());
+    let lines = RELEASES.iter().flat_map(|release| read(release, TABLE));
+    let paths = lines.map(|line| line.split('\t').nth(1).unwrap().to_owned());
     paths.collect::<Facts>().into_iter().collect()
 }
 
-/// Returns the paths in the source of the router.
+/// Returns the strings in the source of the router that look like paths.
 fn in_source() -> Vec<String> {
-    let source = std::fs::read_to_string("src/api/router.rs").unwrap();
-    let quoted = source.split('"').skip(1).step_by(2);
-    quoted.filter(|text| text.starts_with('/') && !text.ends_with('/')).map(str::to_owned).collect()
+    let parts = std::fs::read_dir("src/api/router").into_iter().flatten();
+    let files = parts.map(|entry| entry.unwrap().path()).chain(["src/api/router.rs".into()]);
+    let source: String = files.map(|file| std::fs::read_to_string(file).unwrap()).collect();
+    let paths = source.split("\"/").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0));
+    let paths = paths.filter(|path| !path.ends_with('/') && !path.contains(['?', ' ']));
+    paths.map(|path| format!("/{path}")).collect()
 }

@@ -29,8 +29,13 @@ pub(crate) enum Kept {
     Names,
 }
 
+/// Returns the release in a line such as `since: 1daf47a`, for scripts with commands that earlier releases lack.
+pub(crate) fn first_release(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| line_of("since", line))
+}
+
 pub(crate) fn read(text: &str) -> Vec<Step<'_>> {
-    let lines = text.lines().map(str::trim);
+    let lines = text.lines().map(str::trim).filter(|line| line_of("since", line).is_none());
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let step = |line| {
         if let Some(words) = line_of("agent", line) {
@@ -72,7 +77,7 @@ pub(crate) fn tell(agent: &FakeBackend, words: &str) {
     }
 }
 
-/// Parses JSON of the released version as a type of this one, as a newer client does.
+/// Parses JSON of a release as a type of this one, as a newer client does.
 fn typed<T: DeserializeOwned>(value: Value) -> T {
     let text = value.to_string();
     serde_json::from_value(value).unwrap_or_else(|error| panic!("{error}: {text}"))

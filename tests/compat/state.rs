@@ -1,28 +1,29 @@
-//! Opens the data directory of a host and the contexts of an operator that the released version wrote
-//! (`state/`, made by `state.sh`), and compares API responses with those of the released version.
+//! Opens the files that each release wrote on a host and for its operators (`state/`, made by `state.sh`), and compares
+//! API responses with those of the release. `restore.sh` covers what needs Docker.
 //!
-//! The keys and tokens in `state/` exist only for this test.
+//! The keys and tokens in `state/` exist only for these tests.
 
-use std::io::{Read, Write};
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use serde_json::Value;
+use muster::model::StandbyCopy;
+use serde_json::{Value, json};
 
-use crate::facts::path;
-use crate::harness::{Sandbox, inside, wait_until};
+use crate::facts::{released, text};
+use crate::harness::{Sandbox, wait_until};
+use crate::machine::{
+    ADDRESS, Agent, data_dir, empty_machine, isolated, old_machine, stdout, unpack,
+};
 
-/// Responses of the released version. A line has a path, a tab and JSON.
-const SAID: &str = "state/said.tsv";
-/// Address of the host in `state/`, which its tokens contain.
-const ADDRESS: &str = "10.77.32.11/32";
+/// The first release with members, sessions, sites, Git sources, backups and standby copies.
+const SECOND: &str = "1daf47a";
+
 /// Fields that depend on time, on the machine, on Docker or on other hosts, both of which are missing here.
 const CHANGES: &[&str] = &[
     "agent_version",
     "blocks",
     "capacity",
+    "checked",
     "completed",
     "decides",
     "disk_full",
@@ -39,6 +40,7 @@ const CHANGES: &[&str] = &[
     "replicas",
     "reserved",
     "rollout",
+    "route",
     "scaling",
     "settled",
     "started",
@@ -46,89 +48,35 @@ const CHANGES: &[&str] = &[
     "watched",
     "watched_ms",
 ];
-/// Routes whose responses never change.
-const IMMUTABLE: &str = "/v1/apps/shop/revision";
+/// Part of the routes whose responses never change.
+const IMMUTABLE: &str = "/revision";
+/// A certificate that the agent issues again when it starts.
+const REISSUED: &str = "/v1/ingress sites[0] expires";
 /// Lists that may grow with time.
 const GROWS: [&str; 2] = ["decisions", "runs"];
 
-/// An agent of this version.
-struct Agent<'s> {
-    sandbox: &'s Sandbox,
-    process: Child,
-}
-
-impl<'s> Agent<'s> {
-    fn start(sandbox: &'s Sandbox, port: u16, options: &str) -> Self {
-        let mut command = sandbox.command(&format!("agent --listen 0.0.0.0:{port} {options}"));
-        // Shown if the test fails.
-        let process = command.stdout(Stdio::null()).stderr(Stdio::inherit()).spawn().unwrap();
-        let agent = Self { sandbox, process };
-        wait_until("the agent answers", || agent.ask("/v1/status").is_some());
-        agent
-    }
-
-    /// Sends a GET request. Returns `None` unless the response is JSON without an error.
-    fn ask(&self, path: &str) -> Option<Value> {
-        let mut stream = UnixStream::connect(self.sandbox.socket()).ok()?;
-        let head = format!("GET {path} HTTP/1.1\r\nhost: muster\r\nconnection: close\r\n\r\n");
-        stream.write_all(head.as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
-        head.starts_with("HTTP/1.1 200 ").then(|| serde_json::from_str(body).ok())?
-    }
-}
-
-impl Drop for Agent<'_> {
-    fn drop(&mut self) {
-        // It may have ended already; then the test has failed before.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-/// A machine without Docker.
-fn machine() -> Sandbox {
-    let mut sandbox = Sandbox::new();
-    sandbox.set("MUSTER_DOCKER", "unix:///nowhere/docker.sock");
-    sandbox.set("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
-    sandbox
-}
-
-/// Copies a folder. Only the owner can read the copy, as agents require for keys.
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    std::fs::set_permissions(to, PermissionsExt::from_mode(0o700)).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(|entry| entry.unwrap()) {
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &to);
-        } else {
-            std::fs::write(&to, std::fs::read(entry.path()).unwrap()).unwrap();
-            std::fs::set_permissions(&to, PermissionsExt::from_mode(0o600)).unwrap();
-        }
-    }
+#[test]
+fn the_state_of_08e459d_opens_whole() {
+    isolated("state::the_state_of_08e459d_opens_whole", || opens_whole("08e459d"));
 }
 
 #[test]
-fn the_state_of_the_released_version_opens_whole() {
-    inside("state::the_state_of_the_released_version_opens_whole", || {
-        let added = Command::new("ip").args(["address", "add", ADDRESS, "dev", "lo"]).status();
-        assert!(added.unwrap().success());
-        let sandbox = machine();
-        let home = sandbox.project().parent().unwrap().to_owned();
-        copy(&path("state/h1"), &home.join("data"));
-        copy(&path("state/contexts"), &home.join(".config/muster/contexts"));
-        let data = home.join("data");
-        for (options, is_plaintext) in [("", false), ("--state-key none", true)] {
-            let agent = Agent::start(&sandbox, 7400, options);
-            all_is_said_again(&agent);
-            assert_eq!(shows_a_secret(&data), is_plaintext, "`agent {options}`");
-        }
-        let agent = Agent::start(&sandbox, 7400, "");
-        an_operator_has_the_contexts(&sandbox);
-        a_host_joins_with_an_old_token(&agent);
-    });
+fn the_state_of_1daf47a_opens_whole() {
+    isolated("state::the_state_of_1daf47a_opens_whole", || opens_whole("1daf47a"));
+}
+
+fn opens_whole(release: &str) {
+    let sandbox = old_machine(release);
+    for (options, is_plaintext) in [("", false), ("--state-key none", true)] {
+        let agent = Agent::start(&sandbox, 7400, options);
+        all_is_said_again(release, &agent);
+        assert_eq!(shows_a_secret(&data_dir(&sandbox)), is_plaintext, "`agent {options}`");
+    }
+    let agent = Agent::start(&sandbox, 7400, "");
+    let metrics = agent.get("/metrics").unwrap();
+    assert!(metrics.contains("\nmuster_state_problems 0\n"), "{metrics}");
+    an_operator_has_the_contexts(release, &sandbox);
+    a_host_joins_with_an_old_token(release, &agent);
 }
 
 /// Returns true if a file contains the secret of the app, or the key of the host, as plaintext.
@@ -143,22 +91,27 @@ fn shows_a_secret(folder: &Path) -> bool {
     })
 }
 
-fn all_is_said_again(agent: &Agent<'_>) {
-    let said = std::fs::read_to_string(path(SAID)).unwrap();
-    assert!(said.lines().count() > 10, "`{SAID}` has only {} lines", said.lines().count());
-    for line in said.lines() {
-        let (path, json) = line.split_once('\t').unwrap();
-        let said: Value = serde_json::from_str(json).unwrap();
-        let now = agent.ask(path).unwrap_or_else(|| panic!("{path} has no answer any more"));
-        let changes = if path.starts_with(IMMUTABLE) { &[] } else { CHANGES };
-        let mut lost = Vec::new();
-        compare(&said, &now, path, changes, &mut lost);
-        assert!(
-            lost.is_empty(),
-            "responses differ from those of the released version:\n{}",
-            lost.join("\n")
-        );
+fn all_is_said_again(release: &str, agent: &Agent<'_>) {
+    let said = text(release, "state/said.tsv");
+    assert!(said.lines().count() > 10, "`said.tsv` has only {} lines", said.lines().count());
+    none_differs(&said, |path| {
+        agent.ask(path).unwrap_or_else(|| panic!("{path} has no answer any more"))
+    });
+}
+
+/// Compares a table, whose lines have a question, a tab and JSON, with the answers of this version.
+fn none_differs(table: &str, answer: impl Fn(&str) -> Value) {
+    let mut lost = Vec::new();
+    for line in table.lines() {
+        let (question, said) = line.split_once('\t').unwrap();
+        let changes = if question.contains(IMMUTABLE) { &[] } else { CHANGES };
+        compare(&parse(said), &answer(question), question, changes, &mut lost);
     }
+    assert!(lost.is_empty(), "answers differ from those of the release:\n{}", lost.join("\n"));
+}
+
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 /// Adds all differences from `said` to `lost`, except for the fields in `changes`.
@@ -179,30 +132,89 @@ fn compare(said: &Value, now: &Value, place: &str, changes: &[&str], lost: &mut 
                 compare(said, now, &format!("{place}[{index}]"), changes, lost);
             }
         }
-        (said, now) if said == now => {}
+        (said, now) if said == now || place == REISSUED => {}
         (said, now) => lost.push(format!("{place}: {said}, now {now}")),
     }
 }
 
-fn an_operator_has_the_contexts(sandbox: &Sandbox) {
-    let all = sandbox.run("context ls -q");
-    assert_eq!((all.code, all.stdout.as_str()), (0, "lab\n"), "{all:?}");
-    let shown = sandbox.command("context show lab --json").output().unwrap();
-    let shown = String::from_utf8(shown.stdout).unwrap();
-    let said = std::fs::read_to_string(path("state/context.json")).unwrap();
-    let [said, now] = [&said, &shown].map(|text| {
-        serde_json::from_str::<Value>(text).unwrap_or_else(|error| panic!("{error}: {text}"))
-    });
-    assert_eq!(said, now);
+fn an_operator_has_the_contexts(release: &str, sandbox: &Sandbox) {
+    let shown = stdout(sandbox.command("context show lab --json"));
+    assert_eq!(parse(&shown), parse(&text(release, "state/context.json")));
+    assert_eq!(stdout(sandbox.command("--context lab nodes -q")), "h1\nh2\n");
 }
 
-fn a_host_joins_with_an_old_token(agent: &Agent<'_>) {
-    let machine = machine();
+fn a_host_joins_with_an_old_token(release: &str, agent: &Agent<'_>) {
+    let machine = empty_machine(release);
     let other = Agent::start(&machine, 7401, "");
-    let token = std::fs::read_to_string(path("state/token")).unwrap();
+    let token = text(release, "state/token");
     let joined = other.sandbox.run(&format!("join {} --name new", token.trim()));
     assert_eq!(joined.code, 0, "{joined:?}");
     wait_until("the new host in the list", || {
         agent.sandbox.run("nodes -q").stdout.lines().any(|name| name == "new")
     });
+}
+
+#[test]
+fn members_sessions_and_links_keep_their_rights() {
+    isolated("state::members_sessions_and_links_keep_their_rights", || {
+        let sandbox = old_machine(SECOND);
+        let _agent = Agent::start(&sandbox, 7400, "");
+        let printed = text(SECOND, "state/printed.tsv");
+        none_differs(&printed, |words| parse(&stdout(sandbox.command(words))));
+        assert_eq!(stdout(sandbox.command("--context anna ls -q")), "notes\n");
+
+        wait_until("the dashboard", || curl(&sandbox, "/").output().unwrap().status.success());
+        let apps_of = |session: &Value| {
+            let mut request = curl(&sandbox, "/v1/apps");
+            request.args(["--oauth2-bearer", session["token"].as_str().unwrap()]);
+            let apps = parse(&stdout(request));
+            apps.as_array().unwrap().iter().map(|app| app["app"].clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(apps_of(&parse(&text(SECOND, "state/session.json"))), ["notes"]);
+
+        let mut sign_in = curl(&sandbox, "/v1/session");
+        let link = json!({"code": text(SECOND, "state/link").trim()});
+        sign_in.args(["--header", "content-type: application/json", "--data", &link.to_string()]);
+        assert_eq!(apps_of(&parse(&stdout(sign_in))), ["docs", "notes", "shop"]);
+    });
+}
+
+/// Returns a request to the dashboard from a browser that trusts the old authority.
+fn curl(sandbox: &Sandbox, path: &str) -> Command {
+    let machine = sandbox.command("");
+    let mut command = Command::new("curl");
+    command.env_clear().envs(machine.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    command.args(["-fsS", "--max-time", "60", "--cacert"]).arg(released(SECOND, "state/ca.pem"));
+    command.arg(format!("https://{ADDRESS}:7443{path}"));
+    command
+}
+
+#[test]
+fn a_cluster_backup_is_restored() {
+    isolated("state::a_cluster_backup_is_restored", || {
+        let sandbox = empty_machine(SECOND);
+        let agent = Agent::start(&sandbox, 7400, "");
+        sandbox.write("passphrase", "a secret of nobody\n");
+        let options = "--yes --passphrase-file passphrase --advertise 127.0.0.1:7400";
+        let mut restore = sandbox.command(&format!("cluster restore {options}"));
+        restore.arg(released(SECOND, "state/cluster.age"));
+        stdout(restore);
+        let said = text(SECOND, "state/said.tsv");
+        let routes =
+            ["/v1/apps/notes/revision\t", "/v1/stored\t", "/v1/projects\t", "/v1/alerts\t"];
+        for route in routes {
+            let line = said.lines().find(|line| line.starts_with(route)).unwrap();
+            none_differs(line, |path| agent.ask(path).unwrap());
+        }
+    });
+}
+
+#[test]
+fn a_standby_copy_is_complete() {
+    let folder = tempfile::tempdir().unwrap();
+    unpack(&released(SECOND, "state/standby.tar.gz"), folder.path());
+    let (root, journal) = (folder.path().join("_data"), folder.path().join("muster-journal"));
+    let note = muster_sync::apply(&root, &journal).unwrap().expect("the copy is complete");
+    let copy: StandbyCopy = serde_json::from_str(&note).unwrap();
+    assert_eq!((copy.volumes, copy.size), (["notes_data".to_owned()].into(), 8));
 }

@@ -130,26 +130,45 @@ fn a_strict_reader_takes_all_that_is_told() {
 }
 
 #[test]
-fn all_that_the_released_version_told_is_told() {
+fn metrics_of_all_releases_keep_their_types_and_labels() {
     let mut facts = facts();
     let services = &mut facts.member.as_mut().unwrap().seen.services;
     let scaling = crate::api::ScalingView { min: 1, max: 3, hold: None, last: None };
     services[0].1[0].scaling = Some(scaling);
+    let site = crate::ingress::report::SiteReport {
+        app: APP.into(),
+        service: "web".into(),
+        statuses: <_>::default(),
+        durations: <_>::default(),
+        total_ms: 0,
+        waiting: 0,
+        open: 0,
+    };
+    let report = Report { sites: vec![site], ..Report::default() };
+    facts.member.as_mut().unwrap().requests = Some(report);
     let text = render(&facts);
-    let samples = prometheus::read(&text).unwrap();
-    let released = include_str!("../../../tests/compat/metrics.tsv");
-    assert!(released.lines().count() > 30, "the table is whole");
-    for line in released.lines() {
+    // Lines such as `name{app,service} 1`.
+    let value = regex_lite::Regex::new(r#"="(\\.|[^"\\])*""#).unwrap();
+    let samples = value.replace_all(&text, "");
+    let tables = [
+        include_str!("../../../tests/compat/releases/08e459d/metrics.tsv"),
+        include_str!("../../../tests/compat/releases/1daf47a/metrics.tsv"),
+    ];
+    assert!(tables.iter().all(|table| table.lines().count() > 30), "the tables are whole");
+    for line in tables.iter().flat_map(|table| table.lines()) {
         let [name, kind, labels] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("{line}")
         };
         let labels: BTreeSet<&str> = labels.split(',').filter(|label| !label.is_empty()).collect();
-        let is_told = samples.keys().any(|(known, with)| {
-            known == name && with.keys().map(String::as_str).collect::<BTreeSet<_>>() == labels
+        let is_told = samples.lines().filter_map(|line| line.split_once(' ')).any(|(sample, _)| {
+            let mut words = sample.split(['{', ',', '}']).filter(|word| !word.is_empty());
+            words.next() == Some(name) && words.collect::<BTreeSet<_>>() == labels
         });
         assert!(is_told, "`{name}` with {labels:?} is not told any more");
+        // The samples of a histogram have suffixes such as `_bucket`.
+        let family = if kind == "histogram" { name.rsplit_once('_').unwrap().0 } else { name };
         assert!(
-            text.contains(&format!("# TYPE {name} {kind}\n")),
+            text.contains(&format!("# TYPE {family} {kind}\n")),
             "`{name}` is no {kind} any more"
         );
     }
