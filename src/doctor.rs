@@ -9,7 +9,9 @@ mod network;
 mod peers;
 mod relays;
 
-pub use self::cluster::{judge_backups, judge_certificates, judge_versions, judge_withheld};
+pub use self::cluster::{
+    judge_backups, judge_certificates, judge_client, judge_versions, judge_withheld,
+};
 pub use self::machine::{Standing, Subject, examine, fix, space_of};
 pub use self::network::{judge_network, judge_resolver};
 pub use self::peers::{judge, judge_ingress, judge_stores};

@@ -18,6 +18,7 @@
 //! 11. [`dashboard`]: the web page, and the server that connects browsers to the API.
 //! 12. [`doctor`]: what keeps a machine from being a good host.
 //! 13. [`cli`]: one file a command.
+//! 14. [`version`]: the version and commit of this program.
 
 pub use muster_compose as compose;
 pub use muster_core::{logic, model};
@@ -35,5 +36,6 @@ pub mod api;
 pub mod cli;
 pub mod dashboard;
 pub mod doctor;
+pub mod version;
 
 mod deprecated;

@@ -21,7 +21,14 @@ const AGENT_THREADS: usize = 2;
 /// one waits for a pager.
 const COMMAND_THREADS: usize = 1;
 
+/// The commit of the source; empty without Git. `--exclude` keeps tags out of it.
+const COMMIT: &str = git_version::git_version!(
+    args = ["--always", "--abbrev=8", "--exclude=*", "--dirty"],
+    fallback = ""
+);
+
 fn main() -> ExitCode {
+    muster::version::set_commit(COMMIT);
     if cli::completion::complete(std::env::args_os()) {
         return ExitCode::SUCCESS;
     }

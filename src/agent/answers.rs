@@ -115,7 +115,7 @@ impl<E: Engine> Agent<E> {
                 Answer::GoOn(meetings.complete((app, service), (&from, step), &hosts))
             }
             Request::RestoreVolumes(order) => {
-                let restored = self.restore_here(cluster, &order).await;
+                let restored = self.restore_for(cluster, &from, &order).await;
                 restored.map_or_else(Answer::Refused, |()| Answer::Restored)
             }
             Request::Restoring { restore, step } => {

@@ -49,6 +49,7 @@ use crate::network::{self, Applied};
 use crate::overlay;
 use crate::swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
 use crate::telemetry::chain;
+use crate::version::Version;
 
 /// Capacity of the queue of incoming tunnels.
 const TUNNELS: usize = 64;
@@ -276,9 +277,11 @@ async fn tell_applied(
 }
 
 fn facts(settings: &Settings) -> HostFacts {
+    let Version { version, commit } = Version::own();
     HostFacts {
         labels: settings.labels.clone(),
-        agent_version: env!("CARGO_PKG_VERSION").to_owned(),
+        agent_version: version,
+        agent_commit: commit.unwrap_or_default(),
         sctp: network::has_sctp(),
         ipv6: settings.overlay == Overlay::Quic && network::has_ipv6(),
         ..HostFacts::new(settings.name.clone(), settings.advertise, settings.subnet)

@@ -111,6 +111,7 @@ impl FakeBackend {
         let in_cluster = self.state().in_cluster;
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: None,
             name: HOSTS[0].to_owned(),
             host: in_cluster.then(|| host_id(0)),
             cluster: in_cluster.then(|| "fake".to_owned()),
@@ -211,9 +212,7 @@ impl Backend for FakeBackend {
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
-        let state = self.ready()?;
-        let nodes = (0..HOSTS.len()).map(node);
-        Ok(nodes.filter(|node| !state.removed.contains(&node.name)).collect())
+        Ok(shown::nodes(&*self.ready()?))
     }
 
     async fn remove_node(
@@ -320,12 +319,18 @@ impl Backend for FakeBackend {
     }
 
     async fn apps(&self) -> Result<Vec<AppSummary>, ApiError> {
-        let state = self.ready()?;
+        let mut state = self.ready()?;
+        if state.lags() {
+            return Ok(Vec::new());
+        }
         Ok(state.apps.values().map(|(revision, looks)| detail(revision, *looks).summary).collect())
     }
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
         let mut state = self.ready()?;
+        if state.lags() {
+            return Err(unknown(app));
+        }
         let (revision, looks) = state.apps.get_mut(app).ok_or_else(|| unknown(app))?;
         let mut shown = detail(revision, *looks);
         *looks += 1;
@@ -335,6 +340,10 @@ impl Backend for FakeBackend {
         if shown.settled && !state.watched.is_empty() {
             shown.settled = false;
             shown.watched.clone_from(&state.watched);
+        }
+        for one in shown.replicas.iter_mut().filter(|one| state.is_promoted && one.host == HOSTS[0])
+        {
+            HOSTS[1].clone_into(&mut one.host);
         }
         for service in &mut shown.services {
             service.rollout = state.rollouts.get(&service.service).cloned();

@@ -10,6 +10,7 @@ use crate::model::{
     AppName, Availability, Capacity, Health, Held, HostId, Intent, Liveness, NetworkName, Overlay,
     Past, Phase, PublishedPort, ReplicaId, RevisionId, ServiceName,
 };
+use crate::version::Version;
 
 mod authority;
 mod backups;
@@ -52,6 +53,9 @@ pub use web_addresses::*;
 pub struct Status {
     /// Version of the agent.
     pub version: String,
+    /// Git commit that the agent was built from, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     /// Name of the host.
     pub name: String,
     /// Id of the host; `None` before `init` or `join`.
@@ -76,6 +80,13 @@ pub struct Status {
     /// The cluster from which this host was removed, unless it has joined another one.
     #[serde(default)]
     pub removed_from: Option<String>,
+}
+
+impl Status {
+    /// Returns the version and commit of the agent.
+    pub fn build(&self) -> Version {
+        Version { version: self.version.clone(), commit: self.commit.clone() }
+    }
 }
 
 /// `muster init`.
@@ -181,10 +192,20 @@ pub struct Node {
     pub ingress_problems: Vec<String>,
     /// The agent's version.
     pub agent_version: String,
+    /// Git commit that the agent was built from, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_commit: Option<String>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
     /// Whether this is the host that responds.
     pub this: bool,
+}
+
+impl Node {
+    /// Returns the version and commit of its agent.
+    pub fn build(&self) -> Version {
+        Version { version: self.agent_version.clone(), commit: self.agent_commit.clone() }
+    }
 }
 
 /// An app in `muster ls`.

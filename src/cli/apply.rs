@@ -7,11 +7,12 @@ use serde::Serialize;
 use super::Context;
 use super::drop_in::Dialect;
 use super::errors::{CliError, Complaint, Kind, Outcome};
-use super::follow::{Goal, Until, follow, how_to_look};
+use super::follow::{Goal, Until, await_arrival, follow, how_to_look};
 use super::printer::{self, Paint};
 use super::show;
 use crate::api::client::Client;
 use crate::api::{Advice, AppDetail, Change, PlanPreview, SubmitRequest, Submitted};
+use crate::model::Intent;
 
 /// How long a command waits for the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,6 +136,9 @@ pub(super) async fn apply(
 ) -> Result<Applied, CliError> {
     let until = match wait {
         Wait::No => None,
+        Wait::UpTo(limit) | Wait::Started(limit) if request.revision.intent != Intent::Run => {
+            Some((Until::Removed, limit))
+        }
         Wait::UpTo(limit) => Some((Until::Ready, limit)),
         Wait::Started(limit) => Some((Until::Started, limit)),
     };
@@ -154,20 +158,39 @@ pub(super) async fn apply_until(
 ) -> Result<Applied, CliError> {
     let begun = Instant::now();
     let app = request.revision.app.clone();
-    context.if_interrupted(format!("it may have been submitted; {}", how_to_look(&app)));
-    let submitted = client.submit(&request).await?;
-    context.if_interrupted(how_to_look(&app));
-    if submitted.changed {
-        say_stored(&submitted, context);
-    }
+    let submitted = submit(context, client, &request).await?;
     let detail = match until {
-        None => None,
+        None if request.revision.intent != Intent::Run => None,
+        None => {
+            await_arrival(client, &app, &submitted).await;
+            None
+        }
         Some((until, limit)) => {
             let goal = Goal { app: &app, submitted: &submitted, until, limit: Some(limit) };
             follow(context, client, &goal).await?
         }
     };
     Ok(Applied { submitted, app: detail, elapsed: begun.elapsed() })
+}
+
+/// Submits a revision, and reports where it is stored. The agent may not have it yet.
+///
+/// # Errors
+///
+/// If it is refused.
+pub(super) async fn submit(
+    context: &Context,
+    client: &Client,
+    request: &SubmitRequest,
+) -> Result<Submitted, CliError> {
+    let hint = how_to_look(&request.revision.app);
+    context.if_interrupted(format!("it may have been submitted; {hint}"));
+    let submitted = client.submit(request).await?;
+    context.if_interrupted(hint);
+    if submitted.changed {
+        say_stored(&submitted, context);
+    }
+    Ok(submitted)
 }
 
 fn say_stored(submitted: &Submitted, context: &Context) {

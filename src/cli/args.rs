@@ -1,10 +1,13 @@
 //! Options that several commands share.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use clap::Args;
+use clap::builder::TypedValueParser;
+use clap::parser::ValueSource;
+use clap::{Arg, Args, Command};
 
 use crate::model::{WallSeconds, declared_resource};
 
@@ -124,6 +127,48 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let signed =
         span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).map_err(|_| words())?;
     Duration::try_from(signed).map_err(|_| words())
+}
+
+/// A time limit that knows whether the user has given it, even if it equals the default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Timeout {
+    pub(super) time: Duration,
+    pub(super) is_given: bool,
+}
+
+impl Timeout {
+    /// Returns the time, unless it is the default.
+    pub(super) fn given(self) -> Option<Duration> {
+        self.is_given.then_some(self.time)
+    }
+}
+
+/// Parses a [`Timeout`] like [`duration`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TimeoutParser;
+
+impl TypedValueParser for TimeoutParser {
+    type Value = Timeout;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<Timeout, clap::Error> {
+        self.parse_ref_(command, arg, value, ValueSource::CommandLine)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<Timeout, clap::Error> {
+        let time = duration.parse_ref(command, arg, value)?;
+        Ok(Timeout { time, is_given: source != ValueSource::DefaultValue })
+    }
 }
 
 /// Returns the current time of this machine.

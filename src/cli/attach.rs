@@ -1,13 +1,13 @@
 //! Follows a run until it ends: prints its output, or connects the terminal to it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 
 use super::Context;
 use super::converse::{Front, converse, typed};
 use super::errors::{CliError, Outcome};
-use super::follow::is_passing;
+use super::follow::{PATIENCE, is_passing};
 use crate::api::client::{Client, ClientError};
 use crate::api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
 use crate::docker::BoxStream;
@@ -81,11 +81,7 @@ pub(super) async fn attach(
             }
             Next::Look => {}
         }
-        let now = match client.jobs(app).await {
-            Err(error) if is_passing(&error) => continue,
-            Err(error) => return Err(error.into()),
-            Ok(_) => look(client, app, run).await?,
-        };
+        let now = see(client, app, run).await?;
         if now.state.is_over() {
             drop(lines);
             rest(context, client, app, run, printed).await?;
@@ -144,11 +140,14 @@ pub(super) async fn attend(
     }
 }
 
-/// Returns the current state of a run. Retries while the cluster does not respond for a moment.
+/// Returns the current state of a run. Retries for up to [`PATIENCE`] while the agent does not respond.
 async fn see(client: &Client, app: &AppName, run: &RunName) -> Result<RunView, CliError> {
+    let begun = Instant::now();
     loop {
         match client.jobs(app).await {
-            Err(error) if is_passing(&error) => tokio::time::sleep(LOOK).await,
+            Err(error) if is_passing(&error) && begun.elapsed() < PATIENCE => {
+                tokio::time::sleep(LOOK).await;
+            }
             Err(error) => return Err(error.into()),
             Ok(_) => return look(client, app, run).await,
         }

@@ -184,7 +184,7 @@ pub(super) async fn dispatch(
         Command::Doctor(args) => doctor::run(args, context).await,
         Command::Audit(args) => audit::run(args, context).await,
         Command::Agent(args) => agent::run(args, context).await,
-        Command::Version(args) => version::run(args, context),
+        Command::Version(args) => version::run(args, context).await,
         Command::Completion(args) => completion::run(args, context),
         Command::Bridge(_) => Err(foreign::refuse("bridge")),
         Command::Commit(_) => Err(foreign::refuse("commit")),

@@ -8,10 +8,11 @@ use serde::Serialize;
 use super::errors::{CliError, Kind, Outcome};
 use super::{Context, findings, paths, printer, show};
 use crate::api::client::ClientError;
-use crate::api::{NetworkReport, Status};
+use crate::api::{NetworkReport, Node, Status};
 use crate::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
 use crate::doctor::{self, Finding, Standing, Subject, Verdict};
 use crate::model::Overlay;
+use crate::version::Version;
 
 /// Find problems of all hosts
 ///
@@ -86,11 +87,11 @@ pub(super) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
             .say("the agent belongs to no cluster, so there are no other hosts to check"),
         (None, None) => context.printer.say("no agent is running, so other hosts are not checked"),
     }
-    let mut findings = check(here, member, context).await?;
+    let mut findings = check(here, status.as_ref(), context).await?;
     if args.fix {
         if findings.iter().any(|one| one.fixable) {
             let failures = fix(here, member, context).await?;
-            findings = check(here, member, context).await?;
+            findings = check(here, status.as_ref(), context).await?;
             findings.extend(failures);
         } else {
             context.printer.say("found nothing that is safe to fix automatically");
@@ -104,17 +105,21 @@ pub(super) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
     sum_up(&findings, context)
 }
 
-/// Checks this machine if it is given, and the cluster if its agent is a `member` of one.
+/// Checks this machine if it is given, and the cluster if there is an `agent` that belongs to one.
 async fn check(
     here: Option<&Subject>,
-    member: Option<&Status>,
+    agent: Option<&Status>,
     context: &Context,
 ) -> Result<Vec<Finding>, CliError> {
     let mut own = match here {
         Some(subject) => doctor::examine(subject).await,
         None => Vec::new(),
     };
-    let Some(Status { name, .. }) = member else { return Ok(own) };
+    let Some(Status { name, .. }) = agent.filter(|status| status.cluster.is_some()) else {
+        let agents = Vec::from_iter(agent.map(Status::build));
+        own.push(doctor::judge_client(&Version::own(), &agents));
+        return Ok(own);
+    };
     let client = context.client();
     let (hosts, peers, resolver, nodes, sites, backups) = tokio::join!(
         client.check_hosts(),
@@ -133,9 +138,13 @@ async fn check(
     hosts.retain(|one| {
         one.host.as_ref() != Some(name) || own.iter().all(|mine| mine.check != one.check)
     });
+    // Agents of 0.1.0 do not recognize their own socket. One that answers is listening.
+    hosts.retain(|one| one.check != "port" || one.verdict != Verdict::Warning);
     let nodes = nodes?;
     let mut findings: Vec<Finding> = own.into_iter().map(|one| one.on(name)).chain(hosts).collect();
     findings.push(doctor::judge_versions(&nodes));
+    let agents: Vec<Version> = nodes.iter().map(Node::build).collect();
+    findings.push(doctor::judge_client(&Version::own(), &agents));
     findings.extend(doctor::judge_stores(&nodes));
     findings.extend(doctor::judge_ingress(&nodes));
     findings.extend(doctor::judge_routes(&nodes));

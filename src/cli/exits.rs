@@ -145,6 +145,11 @@ impl Exits {
                 || is_new())
     }
 
+    /// Returns true if the exit code of the command is that of a container.
+    pub(super) fn decide_the_code(&self) -> bool {
+        self.rules.exit_code_from.is_some() || self.rules.on_exit != OnExit::Continue
+    }
+
     /// Returns the exit code of the command.
     pub(super) fn code(&self) -> i64 {
         let from = self.rules.exit_code_from.as_ref();

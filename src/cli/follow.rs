@@ -10,9 +10,10 @@ use super::last_words::{self, last_words};
 use super::progress::words;
 use super::show;
 use super::started::Start;
+use super::users::Users;
 use crate::api::client::{Client, ClientError};
-use crate::api::{AppDetail, ReplicaView, ServiceView, Submitted};
-use crate::model::{AppName, ServiceName, Stage};
+use crate::api::{AppDetail, AppSummary, ReplicaView, ServiceView, Submitted};
+use crate::model::{AppName, Intent, ServiceName, Stage};
 
 /// Polling interval.
 pub(super) const LOOK: Duration = Duration::from_millis(200);
@@ -22,6 +23,8 @@ const LOOK_MIN: Duration = Duration::from_millis(20);
 const EXPLAIN: Duration = Duration::from_secs(1);
 /// Maximum time without a response, as an agent may be restarting or its host may be busy.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// Maximum time that a detached command waits for its revision to reach the agent. Gossip takes a few round trips.
+const ARRIVAL: Duration = Duration::from_secs(5);
 
 /// Maximum time without progress while a replica waits for something that the cluster cannot
 /// provide.
@@ -36,6 +39,10 @@ pub(super) enum Until<'a> {
     Ready,
     /// All containers have been started.
     Started,
+    /// The app has no containers and networks left.
+    Removed,
+    /// The replicas that use some volumes are running, and have proven stable.
+    Using(&'a Users),
 }
 
 /// What to wait for.
@@ -51,7 +58,40 @@ pub(super) struct Goal<'a> {
     pub(super) limit: Option<Duration>,
 }
 
-/// Returns the last state of the app once it has reached the goal, or `None` if the app is gone.
+/// Like [`follow`], for the revision that the app has now.
+///
+/// # Errors
+///
+/// If the app does not exist. See also [`follow`].
+pub(super) async fn follow_current(
+    context: &Context,
+    app: &AppName,
+    until: Until<'_>,
+    limit: Duration,
+) -> Result<(), CliError> {
+    let client = context.client();
+    let AppSummary { revision, sequence, intent, .. } = client.app(app).await?.summary;
+    if intent != Intent::Run {
+        return Err(removed(app));
+    }
+    let submitted = Submitted { revision, sequence, changed: false, stored: 0, alive: 0 };
+    let goal = Goal { app, submitted: &submitted, until, limit: Some(limit) };
+    follow(context, &client, &goal).await.map(drop)
+}
+
+/// Waits briefly until the agent has a revision that another host has accepted, so that the next command sees it. The
+/// revision is stored in any case, so this cannot fail.
+pub(super) async fn await_arrival(client: &Client, app: &AppName, submitted: &Submitted) {
+    let is_it = |one: &AppSummary| one.app == *app && one.sequence >= submitted.sequence;
+    let arrival = async {
+        while client.apps().await.is_ok_and(|apps| !apps.iter().any(is_it)) {
+            tokio::time::sleep(LOOK_MIN).await;
+        }
+    };
+    let _ = tokio::time::timeout(ARRIVAL, arrival).await;
+}
+
+/// Returns the last state of the app once it has reached the goal, or `None` if its removal has left nothing.
 ///
 /// # Errors
 ///
@@ -71,10 +111,13 @@ pub(super) async fn follow(
     let mut start = (goal.until == Until::Started).then(Start::default);
     let result = loop {
         match client.app(goal.app).await {
-            Ok(detail) => {
+            Ok(mut detail) => {
                 heard = Instant::now();
+                if let Until::Using(users) = goal.until {
+                    detail.replicas.retain(|replica| users.includes(replica));
+                }
                 // Do not show the state of an older revision.
-                if detail.summary.sequence >= goal.submitted.sequence {
+                if has_arrived(&detail, goal) {
                     progress.update(&detail);
                 }
                 if last.as_ref().is_none_or(|last| has_moved(last, &detail)) {
@@ -83,7 +126,8 @@ pub(super) async fn follow(
                 let mut end = judge(&detail, goal, start.as_mut(), moved.elapsed());
                 if end.is_none()
                     && !told
-                    && (goal.until == Until::Ready || moved.elapsed() >= EXPLAIN)
+                    && (matches!(goal.until, Until::Ready | Until::Using(_))
+                        || moved.elapsed() >= EXPLAIN)
                     && let Some(words) = watched(&detail, goal)
                 {
                     told = true;
@@ -98,8 +142,15 @@ pub(super) async fn follow(
                 }
             }
             Err(error) if error.is_not_found() => {
-                last = None;
-                break Ok(());
+                heard = Instant::now();
+                let had_arrived = last.take().is_some_and(|last| has_arrived(&last, goal));
+                if goal.until == Until::Removed {
+                    break Ok(());
+                }
+                if had_arrived {
+                    break Err(removed(goal.app));
+                }
+                // The coordinator has accepted a new app, which this agent does not know yet.
             }
             Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {
                 context.printer.detail(&error.to_string());
@@ -129,6 +180,11 @@ pub(super) fn how_to_look(app: &AppName) -> String {
     format!("the cluster continues; check with `muster ps -p {app}`")
 }
 
+/// Returns true if the agent has the submitted revision, or a later one.
+fn has_arrived(detail: &AppDetail, goal: &Goal<'_>) -> bool {
+    detail.summary.sequence >= goal.submitted.sequence
+}
+
 /// Returns the result if waiting is over. `unchanged` is the time since the last progress.
 fn judge(
     detail: &AppDetail,
@@ -137,14 +193,16 @@ fn judge(
     unchanged: Duration,
 ) -> Option<Result<(), CliError>> {
     let (summary, submitted) = (&detail.summary, goal.submitted);
-    if summary.sequence < submitted.sequence {
-        // The agent does not have the revision yet.
+    if !has_arrived(detail, goal) {
         return None;
     }
     if summary.revision != submitted.revision {
         let words = format!("app `{}` was changed by someone else in the meantime", goal.app);
         let hint = format!("check its current state with `muster ps -p {}`", goal.app);
         return Some(Err(CliError::user(words).hint(hint)));
+    }
+    if let Until::Using(users) = goal.until {
+        return users.result(detail, goal.app);
     }
     if let Some(start) = start {
         // A paused update may have started all containers.
@@ -162,7 +220,7 @@ fn judge(
         Until::Serving(monitored) => {
             !detail.watched.is_empty() && !detail.watched.iter().any(|one| monitored.contains(one))
         }
-        Until::Ready | Until::Started => false,
+        Until::Ready | Until::Started | Until::Removed | Until::Using(_) => false,
     };
     (detail.settled || serves).then_some(Ok(()))
 }
@@ -170,10 +228,9 @@ fn judge(
 /// Returns a message if all replicas are running and only being monitored. Waits below a second are
 /// not worth one.
 fn watched(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
-    let is_ours = detail.summary.sequence >= goal.submitted.sequence;
     let seconds = detail.watched_ms?.div_ceil(1_000);
     let words = format!("all replicas are running; watching them for {seconds} s");
-    (is_ours && seconds > 1).then_some(words)
+    (has_arrived(detail, goal) && seconds > 1).then_some(words)
 }
 
 /// Returns an error for updates that failed, once nothing changes any more.
@@ -259,6 +316,12 @@ pub(super) fn failure_of<'r>(
         return CliError::user(format!("app `{app}` failed")).hint(how_to_look(app));
     }
     CliError { kind: Kind::User, complaints, excerpt: None }
+}
+
+/// Returns the error for an app that disappeared while a command was waiting for it.
+pub(super) fn removed(app: &AppName) -> CliError {
+    CliError::user(format!("app `{app}` was removed in the meantime"))
+        .hint("run `muster audit` to see who removed it")
 }
 
 pub(super) fn too_long(app: &AppName, limit: Duration) -> CliError {

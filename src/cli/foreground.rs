@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(super) use self::options::OutputArgs;
-use super::apply::{Wait, apply};
+use super::apply::{Wait, apply, submit};
 use super::bars::Bars;
 use super::converse::exited;
 use super::errors::{CliError, Outcome};
@@ -20,7 +20,7 @@ use super::logs::Output;
 use super::{Context, exits, show};
 use crate::api::client::Client;
 use crate::api::{AppDetail, SubmitRequest};
-use crate::model::{AppName, Condition, Held, ServiceName};
+use crate::model::{AppName, Condition, Held, Intent, ServiceName};
 use crate::translate::Translation;
 
 /// Maximum time to wait for the containers to stop, in addition to their grace periods.
@@ -102,7 +102,7 @@ impl<'c> Session<'c> {
         if let Some(output) = self.output.as_mut().filter(|_| request.expected.is_some()) {
             output.skip().await?;
         }
-        let submitted = apply(self.context, &self.client, request, Wait::No).await?.submitted;
+        let submitted = submit(self.context, &self.client, &request).await?;
         let mut signals = Signals::take_over(self.context)?;
         let mut watch = Watch::new(self.context, &self.app, submitted.sequence, limit);
         let is_interrupted = loop {
@@ -227,16 +227,25 @@ impl<'c> Watch<'c> {
         loop {
             tokio::time::sleep(LOOK).await;
             let detail = match client.app(&self.app).await {
-                Ok(detail) => detail,
-                // Another user has removed it.
-                Err(error) if error.is_not_found() => return Ok(Event::Complete),
-                Err(error) if is_passing(&error) && self.heard.elapsed() < PATIENCE => continue,
+                Ok(detail) => Some(detail),
+                Err(error) if error.is_not_found() && self.last.is_some() => {
+                    return self.removed(exits);
+                }
+                Err(error) if error.is_not_found() => None,
+                Err(error) if is_passing(&error) && self.heard.elapsed() < PATIENCE => {
+                    self.check_limit()?;
+                    continue;
+                }
                 Err(error) => return Err(error.into()),
             };
             self.heard = Instant::now();
-            // The agent may not have the revision yet.
-            if detail.summary.sequence < self.sequence {
+            // The agent may not have the app or the revision yet.
+            let Some(detail) = detail.filter(|one| one.summary.sequence >= self.sequence) else {
+                self.check_limit()?;
                 continue;
+            };
+            if detail.summary.intent != Intent::Run {
+                return self.removed(exits);
             }
             let new = exits.take_in(&detail);
             self.start(&detail, exits)?;
@@ -248,6 +257,23 @@ impl<'c> Watch<'c> {
             if is_complete {
                 return Ok(Event::Complete);
             }
+        }
+    }
+
+    /// Ends after another command has removed the app. That is a failure if the app had not started, or if the exit code
+    /// was to be that of a container.
+    fn removed(&self, exits: &Exits) -> Result<Event, CliError> {
+        if self.bars.is_some() || exits.decide_the_code() {
+            return Err(follow::removed(&self.app));
+        }
+        Ok(Event::Complete)
+    }
+
+    /// Returns an error if the containers have not started in time.
+    fn check_limit(&self) -> Result<(), CliError> {
+        match self.limit.filter(|limit| self.bars.is_some() && self.begun.elapsed() >= *limit) {
+            Some(limit) => Err(follow::too_long(&self.app, limit)),
+            None => Ok(()),
         }
     }
 
@@ -266,11 +292,9 @@ impl<'c> Watch<'c> {
         }
         let waits = self.moved.elapsed() >= follow::STUCK;
         let stuck = if waits { follow::stuck(detail) } else { None };
-        let late = self.limit.filter(|limit| self.begun.elapsed() >= *limit);
-        let late = late.map(|limit| follow::too_long(&self.app, limit));
-        match exits::not_started(detail, &self.app).or(stuck).or(late) {
+        match exits::not_started(detail, &self.app).or(stuck) {
             Some(error) => Err(error),
-            None => Ok(()),
+            None => self.check_limit(),
         }
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 pub(super) use self::change::Change;
 pub(super) use self::existing::existing;
+use self::existing::required;
 use super::args::{ProjectArgs, ProjectArgsLong};
 use super::errors::{CliError, Outcome};
 use super::{Context, args};
@@ -199,7 +200,7 @@ pub(super) async fn restart(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let project = global.then(args.project);
-    let found = existing(&project, &args.chosen.services, context).await?;
+    let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     if !args.no_deps {
         change.names = edits::with_followers(&change.revision, change.names);
@@ -247,7 +248,7 @@ pub(super) async fn pause(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let project = global.then(args.project);
-    let found = existing(&project, &args.chosen.services, context).await?;
+    let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     change.hold(Held::Paused, None);
     change.submit("pause", "paused", args.chosen, context).await
@@ -259,7 +260,7 @@ pub(super) async fn unpause(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let project = global.then(args.project);
-    let found = existing(&project, &args.chosen.services, context).await?;
+    let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     for (_, deployment) in change.selected() {
         deployment.held = deployment.held.filter(|hold| hold.state != Held::Paused);

@@ -63,6 +63,7 @@ mod switches;
 mod terminal;
 mod text_file;
 mod unit;
+mod users;
 mod validate;
 mod variants;
 mod wanted;

@@ -152,13 +152,13 @@ async fn apply(
     }
     if how.detach {
         context.printer.say(&drain::how_to_look(host));
-        return finish(Changed { changed, end: None }, context);
+        return finish(Changed { changed, end: None }, with_volumes, context);
     }
     if with_volumes {
         volumes::move_all(host, how.timeout, &client, context).await?;
     }
     let end = drain::follow(context, &client, &plan, change.availability, how.timeout).await?;
-    finish(Changed { changed, end: Some(end) }, context)
+    finish(Changed { changed, end: Some(end) }, with_volumes, context)
 }
 
 fn dry_run(plan: &HostPlan, words: &str, context: &Context) -> Result<Outcome, CliError> {
@@ -176,8 +176,8 @@ fn dry_run(plan: &HostPlan, words: &str, context: &Context) -> Result<Outcome, C
     Ok(Outcome::Done)
 }
 
-/// Reports the result and returns the exit code.
-fn finish(done: Changed, context: &Context) -> Result<Outcome, CliError> {
+/// Reports the result and returns the exit code. Replicas with data may stay, unless their volumes were to move.
+fn finish(done: Changed, with_volumes: bool, context: &Context) -> Result<Outcome, CliError> {
     if context.json {
         context.printer.json(&done)?;
     }
@@ -186,7 +186,9 @@ fn finish(done: Changed, context: &Context) -> Result<Outcome, CliError> {
         let (count, time) = (show::count(end.moved.len(), "replica"), show::elapsed(end.elapsed));
         context.printer.say(&format!("{count} left `{host}` after {time}"));
     }
-    for stays in end.stays.iter().filter(|stays| stays.has_data) {
+    let (expected, complaints): (Vec<_>, Vec<_>) =
+        end.stays.iter().partition(|stays| stays.has_data && !with_volumes);
+    for stays in expected {
         context.printer.warn(&format!(
             "`{}` stays on `{host}`: {}\n  {} {}",
             stays.replica,
@@ -195,7 +197,6 @@ fn finish(done: Changed, context: &Context) -> Result<Outcome, CliError> {
             stays.hint
         ));
     }
-    let complaints: Vec<_> = end.stays.iter().filter(|stays| !stays.has_data).collect();
     if complaints.is_empty() {
         return Ok(Outcome::Done);
     }

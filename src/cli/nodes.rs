@@ -7,11 +7,12 @@ use super::show::Column;
 use super::{Context, paths, show};
 use crate::api::{Liveness, Node, Reserved};
 use crate::model::Availability;
+use crate::version::Version;
 
 /// List the hosts of the cluster
 ///
-/// PATH shows whether the connection from this host is direct or relayed. Columns that do not fit
-/// the terminal are left out; `--json` has all.
+/// PATH shows whether the connection from this host is direct or relayed. MUSTER is the version and commit of the
+/// agent. Columns that do not fit the terminal are left out; `--json` has all.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodesArgs {}
 
@@ -49,6 +50,10 @@ pub(super) async fn run(_: NodesArgs, context: &Context) -> Result<Outcome, CliE
         row
     };
     context.print_list(&nodes, |one| &one.name, &columns, row)?;
+    let own = Version::own();
+    if !context.json && nodes.iter().any(|node| node.build().differs_from(&own)) {
+        context.printer.say(&format!("this command line is muster {own}"));
+    }
     let is_relayed = |node: &Node| node.route.as_ref().is_some_and(|route| route.via.is_some());
     if !context.json && nodes.iter().any(is_relayed) {
         context
@@ -107,6 +112,6 @@ fn row(node: &Node) -> Vec<String> {
         format!("{}/{}", show::bytes(reserved.memory), show::bytes(all.memory)),
         show::or_dash(&node.platform),
         show::or_dash(&node.engine_version),
-        show::or_dash(&node.agent_version),
+        show::or_dash(&node.build().to_string()),
     ]
 }

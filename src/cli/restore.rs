@@ -4,14 +4,16 @@ use super::args::ProjectArgs;
 use super::backup::{short, with_progress};
 use super::errors::{CliError, Outcome};
 use super::show::Column;
+use super::users::WaitArgs;
 use super::{Context, args, printer, project, show, terminal};
 use crate::api::{RestoreVolumes, VolumesRestored};
+use crate::model::AppName;
 
 /// Restore the volumes of an app from a backup
 ///
 /// The files are first restored beside the current ones. The services are stopped only while both are exchanged, and
-/// start with the restored data. Nothing changes if a restore fails. On a new cluster, restore the app first, with
-/// `muster cluster restore` or `muster up`.
+/// the command waits until they run with the restored data. Nothing changes if a restore fails. On a new cluster,
+/// restore the app first, with `muster cluster restore` or `muster up`.
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
@@ -35,6 +37,8 @@ pub(super) struct RestoreArgs {
     /// Do not ask before existing data is replaced
     #[arg(short = 'y', long)]
     yes: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
 }
 
 pub(super) async fn run(
@@ -100,6 +104,8 @@ pub(super) async fn run(
         return Err(CliError::cluster(first).hint("the volumes of that host are unchanged"));
     }
     context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));
+    let volumes = restored.volumes.iter().map(|one| (&one.volume, &one.host));
+    args.wait.until_running(&AppName::new(request.app), volumes, None, context).await?;
     Ok(Outcome::Done)
 }
 

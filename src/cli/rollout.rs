@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::apply::{self, Wait, apply};
 use super::args::ProjectArgs;
-use super::errors::{CliError, Outcome};
+use super::errors::{CliError, Kind, Outcome};
 use super::show::Column;
 use super::{Context, args, project, show};
 use crate::api::{Decided, ServiceView, SubmitRequest};
@@ -121,8 +121,12 @@ async fn decide(
     let wait = Wait::asked(args.detach, args.timeout);
     let aborts = order == RolloutOrder::Abort;
     let applied = match apply(context, &client, request, wait).await {
-        // The rollback was requested, so it is not an error.
-        Err(error) if aborts && is_rolled_back(context, &app, &args.service).await => {
+        // The rollback was requested, so it is not an error. After a timeout, it may be that of an earlier update.
+        Err(error)
+            if aborts
+                && error.kind == Kind::User
+                && is_rolled_back(context, &app, &args.service).await =>
+        {
             context.printer.say(&error.to_string());
             return Ok(Outcome::Done);
         }

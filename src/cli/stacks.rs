@@ -13,13 +13,14 @@ use serde::Serialize;
 use super::apply::{Wait, refused, say_notes};
 use super::args::{ProjectArgs, ProjectRest};
 use super::errors::{CliError, Outcome};
+use super::follow::{Until, follow_current};
 use super::line::Line;
 use super::wanted::{Manner, Selection, Wanted};
 use super::{Context, args, down, printer, show, start, up};
 use crate::api::PlanPreview;
 use crate::api::client::Client;
 use crate::compose::has_project;
-use crate::model::{AppName, Intent};
+use crate::model::{AppName, Intent, ServiceName};
 
 /// Interval between checks for changed files with `--watch`.
 const LOOK: Duration = Duration::from_secs(5);
@@ -27,7 +28,8 @@ const LOOK: Duration = Duration::from_secs(5);
 /// Make the cluster match a folder of apps
 ///
 /// Each subfolder with a Compose file is an app. Starts what is new and updates what has changed, several apps at a
-/// time. Apps that create shared networks come first. An error in one app does not stop the others.
+/// time. Apps that create shared networks come first. An error in one app does not stop the others. Fails unless
+/// all apps run, including those that have not changed.
 #[derive(Debug, clap::Args)]
 pub(super) struct ApplyArgs {
     /// Folder with a subfolder for each app
@@ -41,12 +43,22 @@ pub(super) struct ApplyArgs {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
+    /// Return once all replicas are serving, as `muster up` does in a terminal
+    #[arg(long)]
+    no_monitor: bool,
     /// Number of apps that change at the same time
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=100))]
     parallel: u16,
     /// Maximum time to wait for each app
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
+}
+
+impl ApplyArgs {
+    /// Returns what to wait for. Services in `monitored` always have to prove stable.
+    fn until<'a>(&self, monitored: &'a BTreeSet<ServiceName>) -> Until<'a> {
+        if self.no_monitor { Until::Serving(monitored) } else { Until::Ready }
+    }
 }
 
 /// What happened to an app, in the output of `--json`.
@@ -154,6 +166,13 @@ async fn once(args: &ApplyArgs, folder: &Path, context: &Context) -> Result<Outc
                 down::remove(&app, false, Wait::UpTo(args.timeout), &context.silent()).await;
             ends.push(end(&app, if result.is_ok() { End::Removed } else { End::Failed }));
             errors.extend(result.err());
+        }
+        // They come first in `ends`, but are checked last, because they may depend on the others.
+        for (one, result) in ends.iter_mut().zip(confirm(&unchanged, args, context).await) {
+            if let Err(error) = result {
+                one.end = End::Failed;
+                errors.push(error);
+            }
         }
     }
     if context.json {
@@ -264,13 +283,14 @@ async fn update(
     for group in groups {
         let group: Vec<Stack> =
             group.into_iter().filter_map(|index| stacks[index].take()).collect();
-        let running = stream::iter(group).map(async |stack| {
+        let running = stream::iter(group).map(async |mut stack| {
             let app = stack.preview.app;
             let line = Line::new(&context.printer, app.as_str());
             line.say("updating");
             let silent = context.silent();
-            let wait = Wait::UpTo(args.timeout);
-            let applied = up::apply_project(stack.wanted, command, wait, &silent).await;
+            let monitored = std::mem::take(&mut stack.wanted.monitored);
+            let until = Some((args.until(&monitored), args.timeout));
+            let applied = up::apply_project(stack.wanted, command, until, &silent).await;
             let result = applied.map(drop);
             line.end(&result);
             (app, result)
@@ -278,6 +298,21 @@ async fn update(
         results.extend(running.buffer_unordered(args.parallel.into()).collect::<Vec<_>>().await);
     }
     results
+}
+
+/// Waits until unchanged apps run, which an earlier command may not have achieved. The results are in the same order.
+async fn confirm(
+    stacks: &[Stack],
+    args: &ApplyArgs,
+    context: &Context,
+) -> Vec<Result<(), CliError>> {
+    let silent = context.silent();
+    let running = stream::iter(stacks).map(async |stack| {
+        let (app, until) = (&stack.preview.app, args.until(&stack.wanted.monitored));
+        let result = follow_current(&silent, app, until, args.timeout).await;
+        result.map_err(|error| error.within(app.as_str()))
+    });
+    running.buffered(args.parallel.into()).collect().await
 }
 
 /// Returns the files next to the Compose files, with the time of their last change and their size.

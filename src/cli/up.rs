@@ -1,9 +1,10 @@
 //! `muster up`, and `muster create`, which starts no containers.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use super::apply::{self, Applied, Wait, apply, apply_until};
-use super::args::ProjectArgs;
+use super::args::{ProjectArgs, Timeout, TimeoutParser};
 use super::build::{self, Mode};
 use super::drop_in::Dialect;
 use super::errors::{CliError, Outcome};
@@ -19,8 +20,9 @@ use crate::model::AppName;
 
 /// Run a Compose file on the cluster
 ///
-/// Shows the changes, applies them, and waits until all replicas are serving. The cluster keeps watching them afterwards
-/// and rolls back a failed update. If no agent is running, `up` starts one and creates a single-host cluster.
+/// Shows the changes, applies them, and waits until all replicas are serving. If standard error is not a terminal, it
+/// also waits until new replicas have proven stable, so that a crash fails a script. The cluster rolls back a failed
+/// update in either case. If no agent is running, `up` starts one and creates a single-host cluster.
 ///
 /// With an output option other than `--no-color` and `-t`, it stays in the foreground like `docker compose up`: it
 /// prints the output of the containers until all have exited, and stops them on Ctrl-C.
@@ -34,6 +36,9 @@ pub(super) struct UpArgs {
     /// Wait until new replicas have proven stable and old ones are gone, even with `--detach`
     #[arg(long)]
     wait: bool,
+    /// Return once all replicas are serving, as in a terminal
+    #[arg(long)]
+    no_monitor: bool,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -45,13 +50,13 @@ pub(super) struct UpArgs {
     watch: bool,
     /// Maximum time to wait until all replicas are running. In the foreground, there is no limit by default
     #[arg(long, visible_alias = "wait-timeout", value_name = "TIME", default_value = "10m",
-        value_parser = args::duration)]
-    timeout: Duration,
+        value_parser = TimeoutParser)]
+    timeout: Timeout,
     #[command(flatten)]
     output: OutputArgs,
 }
 
-/// Default of `--timeout`. In the foreground, this value means no limit.
+/// Default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 impl UpArgs {
@@ -61,10 +66,11 @@ impl UpArgs {
             what,
             detach: false,
             wait: false,
+            no_monitor: false,
             dry_run: false,
             no_start: false,
             watch: false,
-            timeout: TIMEOUT,
+            timeout: Timeout { time: TIMEOUT, is_given: false },
             output: OutputArgs::default(),
         }
     }
@@ -144,6 +150,7 @@ pub(super) async fn create(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let CreateArgs { what, timeout } = args;
+    let timeout = Timeout { time: timeout, is_given: true };
     bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(what) }, global, context)
         .await
 }
@@ -268,16 +275,17 @@ async fn bring_up(
     let monitored = std::mem::take(&mut wanted.monitored);
     let request = planned(wanted, (&manner, pulls_all), command, &client, context).await?;
     if let Some(session) = session {
-        return session.run(request, (args.timeout != TIMEOUT).then_some(args.timeout)).await;
+        return session.run(request, args.timeout.given()).await;
     }
     // Docker Compose also waits until the containers are running.
     let detach = args.detach && !args.wait && context.dialect == Dialect::Muster;
-    let wait = Wait::asked(detach, args.timeout);
+    let wait = Wait::asked(detach, args.timeout.time);
     let wait = if args.wait { wait } else { wait.like(context.dialect) };
     let app = request.revision.app.clone();
+    // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
+    let returns_early = args.no_monitor || io::stderr().is_terminal();
     let applied = match wait {
-        // Programs that read the JSON expect the final state of the app.
-        Wait::UpTo(limit) if !args.wait && !context.json => {
+        Wait::UpTo(limit) if returns_early && !args.wait && !context.json => {
             let until = Some((Until::Serving(&monitored), limit));
             apply_until(context, &client, request, until).await?
         }
@@ -320,7 +328,7 @@ pub(super) async fn planned(
     Ok(SubmitRequest { folder: Some(wanted.folder), ..request })
 }
 
-/// Applies a project like `muster up` with default options.
+/// Applies a project like `muster up` with default options. Waits for `until`, if that is given with a time limit.
 ///
 /// # Errors
 ///
@@ -328,7 +336,7 @@ pub(super) async fn planned(
 pub(super) async fn apply_project(
     mut wanted: Wanted,
     command: &str,
-    wait: Wait,
+    until: Option<(Until<'_>, Duration)>,
     context: &Context,
 ) -> Result<Applied, CliError> {
     let client = context.client();
@@ -337,7 +345,7 @@ pub(super) async fn apply_project(
     let stopped = before.as_ref().map(stopped_by_hand).unwrap_or_default();
     let manner = Manner { stopped, ..Manner::default() };
     let request = planned(wanted, (&manner, false), command, &client, context).await?;
-    apply(context, &client, request, wait).await
+    apply_until(context, &client, request, until).await
 }
 
 /// Returns the current state of an app, or `None` if it does not exist.
@@ -346,5 +354,24 @@ async fn before(client: &Client, app: &AppName) -> Result<Option<AppDetail>, Cli
         Ok(detail) => Ok(Some(detail)),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(clap::Parser)]
+    struct Up {
+        #[command(flatten)]
+        args: UpArgs,
+    }
+
+    #[test]
+    fn an_explicit_timeout_limits_the_foreground_even_if_it_is_the_default() {
+        let timeout = |line: &str| <Up as clap::Parser>::parse_from(line.split(' ')).args.timeout;
+        assert_eq!((timeout("up").time, timeout("up").given()), (TIMEOUT, None));
+        assert_eq!(timeout("up --timeout 10m").given(), Some(TIMEOUT));
+        assert_eq!(timeout("up --wait-timeout 600").given(), Some(TIMEOUT));
     }
 }

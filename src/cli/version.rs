@@ -1,13 +1,24 @@
 //! `muster version`.
 
+use std::time::Duration;
+
+use serde::Serialize;
+
 use super::Context;
 use super::drop_in::{self, Dialect};
 use super::errors::{CliError, Outcome};
+use crate::api::client::{Client, ClientError};
+use crate::version::Version;
 
-/// Print the version of this program
+/// Maximum time to wait for the versions of the agents. People run this command when something hangs.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Print the version and commit of this program, and of each agent
+///
+/// Agents are listed if one responds. Without one, the command still succeeds.
 #[derive(Debug, clap::Args)]
 pub(super) struct VersionArgs {
-    /// Print only the version number
+    /// Print only the version number of this program
     #[arg(long)]
     short: bool,
     /// Output format
@@ -16,25 +27,67 @@ pub(super) struct VersionArgs {
     format: String,
 }
 
-#[derive(Debug, serde::Serialize)]
-struct Version {
-    version: &'static str,
+/// Output of `--json`.
+#[derive(Debug, Serialize)]
+struct Versions {
+    #[serde(flatten)]
+    own: Version,
+    agents: Vec<Agent>,
 }
 
-pub(super) fn run(args: VersionArgs, context: &Context) -> Result<Outcome, CliError> {
-    let version = match context.dialect {
-        Dialect::Muster => env!("CARGO_PKG_VERSION"),
-        Dialect::Compose => drop_in::VERSION,
-    };
-    if args.short {
-        context.printer.data(version)?;
-    } else if context.json || args.format == "json" {
-        context.printer.json(&Version { version })?;
-    } else {
-        context.printer.data(&match context.dialect {
-            Dialect::Muster => format!("muster {version}"),
-            Dialect::Compose => format!("{} v{version}", drop_in::VERSION_TITLE),
-        })?;
+#[derive(Debug, Serialize)]
+struct Agent {
+    host: String,
+    #[serde(flatten)]
+    build: Version,
+}
+
+pub(super) async fn run(args: VersionArgs, context: &Context) -> Result<Outcome, CliError> {
+    let (printer, own) = (&context.printer, Version::own());
+    let is_json = context.json || args.format == "json";
+    match (context.dialect, args.short, is_json) {
+        (Dialect::Compose, true, _) => printer.data(drop_in::VERSION)?,
+        (Dialect::Compose, false, true) => {
+            printer.json(&serde_json::json!({ "version": drop_in::VERSION }))?;
+        }
+        (Dialect::Compose, false, false) => {
+            printer.data(&format!("{} v{}", drop_in::VERSION_TITLE, drop_in::VERSION))?;
+        }
+        (Dialect::Muster, true, _) => printer.data(&own.version)?,
+        (Dialect::Muster, false, true) => {
+            printer.json(&Versions { own, agents: agents(context).await })?;
+        }
+        (Dialect::Muster, false, false) => {
+            printer.data(&format!("muster {own}"))?;
+            for Agent { host, build } in agents(context).await {
+                printer.data(&super::printer::line(&format!("agent on {host}: {build}")))?;
+            }
+        }
     }
     Ok(Outcome::Done)
+}
+
+/// Returns the agents of the cluster, or none if they cannot be listed.
+async fn agents(context: &Context) -> Vec<Agent> {
+    let reason = match tokio::time::timeout(TIMEOUT, list(&context.client())).await {
+        Ok(Ok(agents)) => return agents,
+        // This is normal on a laptop, and without `sudo`.
+        Ok(Err(error @ (ClientError::NoAgent { .. } | ClientError::Denied { .. }))) => {
+            context.printer.detail(&error.to_string());
+            return Vec::new();
+        }
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
+    };
+    context.printer.warn(&format!("cannot list the agents: {reason}"));
+    Vec::new()
+}
+
+async fn list(client: &Client) -> Result<Vec<Agent>, ClientError> {
+    let status = client.status().await?;
+    if status.cluster.is_none() {
+        return Ok(vec![Agent { build: status.build(), host: status.name }]);
+    }
+    let nodes = client.nodes().await?.into_iter();
+    Ok(nodes.map(|node| Agent { build: node.build(), host: node.name }).collect())
 }

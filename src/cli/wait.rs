@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use super::apply::Wait;
 use super::args::ProjectArgs;
-use super::errors::{CliError, Outcome};
+use super::errors::{CliError, Kind, Outcome};
 use super::follow::{LOOK, PATIENCE, is_passing};
 use super::{Context, down, project, ps, show};
-use crate::api::{AppDetail, ReplicaView};
+use crate::api::{AppDetail, ReplicaView, ServiceView};
 use crate::model::{AppName, Held, Phase};
 
 /// Wait until the containers of services exit
@@ -68,20 +68,33 @@ pub(super) async fn ended(
                     let name = show::replica_name(replica);
                     let Some(code) = end(before, replica) else { continue };
                     if ends.insert(name.clone(), code).is_none() {
-                        context.printer.data(&format!("`{name}` exited with code {code}"))?;
+                        match context.printer.data(&format!("`{name}` exited with code {code}")) {
+                            // The exit code matters even if nobody reads the output.
+                            Err(error) if error.kind == Kind::BrokenPipe => {}
+                            printed => printed?,
+                        }
                     }
                 }
-                let n_left = detail.replicas.len().saturating_sub(ends.len());
-                if n_left == 0 || any && !ends.is_empty() {
+                if have_all_ended(&detail, &ends) || any && !ends.is_empty() {
                     let code = ends.values().copied().find(|code| *code != 0).unwrap_or_default();
                     return Ok(u8::try_from(code).unwrap_or(1));
                 }
             }
-            Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {}
+            Err(error) if first.is_some() && is_passing(&error) && heard.elapsed() < PATIENCE => {}
             Err(error) => return Err(error.into()),
         }
         tokio::time::sleep(LOOK).await;
     }
+}
+
+/// Returns true if all replicas are in `ends`. A service that was just deployed has no replicas until it is planned.
+fn have_all_ended(detail: &AppDetail, ends: &BTreeMap<String, i64>) -> bool {
+    let is_planned = |service: &ServiceView| {
+        let has_replicas = detail.replicas.iter().any(|one| one.replica.service == service.service);
+        has_replicas || service.wanted == 0 || service.held.is_some()
+    };
+    detail.services.iter().all(is_planned)
+        && detail.replicas.iter().all(|one| ends.contains_key(&show::replica_name(one)))
 }
 
 /// Returns the exit code of a replica that has exited since `before`, or that is not running.
@@ -90,13 +103,17 @@ fn end(before: &AppDetail, now: &ReplicaView) -> Option<i64> {
     let restarted = was.is_some_and(|was| now.restarts > was.restarts);
     let has_ended = match now.phase {
         _ if now.held.is_some_and(Held::is_stopped) => true,
-        Some(Phase::Completed | Phase::Failed | Phase::Backoff) => true,
+        // The result of an older version is not that of the version that replaces it.
+        Some(Phase::Completed | Phase::Failed | Phase::Backoff) => {
+            now.current || was.is_some_and(|was| was.phase == Some(Phase::Running))
+        }
         Some(
             Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Running | Phase::Stopping,
         )
         | None => restarted,
     };
-    let default = if now.phase == Some(Phase::Failed) { 1 } else { 0 };
+    // Hosts with an older version do not report the code.
+    let default = i64::from(now.phase != Some(Phase::Completed) && now.held.is_none());
     // It may be running again.
     has_ended.then(|| now.exit_code.or(now.past.last_exit).unwrap_or(default))
 }
@@ -115,5 +132,31 @@ mod tests {
         assert_eq!(end(&before, &now), Some(3));
         (now.phase, now.exit_code) = (Some(Phase::Backoff), Some(4));
         assert_eq!(end(&before, &now), Some(4), "it has exited again");
+    }
+
+    #[test]
+    fn a_crash_with_an_unknown_code_is_not_a_success() {
+        let before = samples::detail(vec![samples::replica("web", 1)], Vec::new());
+        let now = ReplicaView { phase: Some(Phase::Backoff), ..samples::replica("web", 1) };
+        assert_eq!(end(&before, &now), Some(1));
+    }
+
+    #[test]
+    fn a_container_that_had_exited_and_is_being_replaced_does_not_count() {
+        let old = ReplicaView {
+            phase: Some(Phase::Completed),
+            current: false,
+            ..samples::replica("tests", 1)
+        };
+        let before = samples::detail(vec![old.clone()], Vec::new());
+        assert_eq!(end(&before, &old), None);
+        assert_eq!(end(&before, &ReplicaView { current: true, ..old }), Some(0));
+    }
+
+    #[test]
+    fn a_service_that_is_not_planned_yet_has_not_ended() {
+        let detail = |wanted| samples::detail(Vec::new(), vec![samples::service("tests", wanted)]);
+        assert!(!have_all_ended(&detail(1), &BTreeMap::new()));
+        assert!(have_all_ended(&detail(0), &BTreeMap::new()));
     }
 }

@@ -4,19 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::Finding;
 use crate::api::{ClusterBackups, Node, WebAddressesView};
+use crate::version::Version;
 
-/// Reports hosts with different versions of muster.
+/// Reports hosts with different versions or commits of muster.
 pub fn judge_versions(nodes: &[Node]) -> Finding {
-    let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut builds: BTreeMap<Version, Vec<&str>> = BTreeMap::new();
     for node in nodes {
-        versions.entry(&node.agent_version).or_default().push(&node.name);
+        builds.entry(node.build()).or_default().push(&node.name);
     }
-    if let (1, Some((version, _))) = (versions.len(), versions.first_key_value()) {
-        return Finding::ok("versions", format!("all hosts run muster {version}"));
+    if let (1, Some((build, _))) = (builds.len(), builds.first_key_value()) {
+        return Finding::ok("versions", format!("all hosts run muster {build}"));
     }
-    let all = versions.iter().map(|(version, hosts)| format!("{version} on {}", hosts.join(", ")));
+    let all = builds.iter().map(|(build, hosts)| format!("{build} on {}", hosts.join(", ")));
     let found = format!("the versions of muster differ: {}", all.collect::<Vec<_>>().join("; "));
     Finding::warning("versions", found, "run `muster upgrade`")
+}
+
+/// Reports the version of the command line, with a warning if there are agents and none of them has it.
+pub fn judge_client(own: &Version, agents: &[Version]) -> Finding {
+    let found = format!("this command line is muster {own}");
+    if agents.is_empty() || agents.iter().any(|agent| !agent.differs_from(own)) {
+        return Finding::ok("client", found);
+    }
+    let theirs: BTreeSet<String> = agents.iter().map(Version::to_string).collect();
+    let theirs = Vec::from_iter(theirs).join(", ");
+    let remedy = "use the same program as the agents, or run `muster upgrade` with the newer one";
+    Finding::warning("client", format!("{found}, but the agents run {theirs}"), remedy)
 }
 
 /// Reports certificates that cannot be obtained or are about to expire. Empty if there are no certificates.

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::process;
 
 use ipnet::Ipv4Net;
 use rustix::fs::{Mode, OFlags};
@@ -140,7 +141,7 @@ pub(super) fn docker(report: &EngineReport) -> Vec<Finding> {
     findings
 }
 
-fn port(subject: &Subject) -> Finding {
+pub(super) fn port(subject: &Subject) -> Finding {
     let port = subject.listen.port();
     let wanted = PublishedPort {
         host_ip: Some(subject.listen.ip()),
@@ -149,8 +150,20 @@ fn port(subject: &Subject) -> Finding {
         protocol: Protocol::Udp,
         mode: PortMode::Host,
     };
-    let taken = network::ports_taken(&[wanted]).into_iter().next();
-    match (taken, subject.agent) {
+    let holder = network::ports_taken(&[wanted]).into_iter().next().map(|(_, holder)| holder);
+    let is_agents = match &holder {
+        Some(holder) => {
+            holder.contains("muster") || holder.ends_with(&format!("(process {})", process::id()))
+        }
+        // When an agent checks itself, its socket for both address families has no holder.
+        None => {
+            UdpSocket::bind(subject.listen).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
+        }
+    };
+    match (holder, subject.agent) {
+        (_, Standing::Alone | Standing::Member) if is_agents => {
+            Finding::ok("port", format!("the agent is listening on {port}/udp"))
+        }
         (None, Standing::None | Standing::Alone) => {
             Finding::ok("port", format!("{port}/udp is free"))
         }
@@ -159,10 +172,7 @@ fn port(subject: &Subject) -> Finding {
             format!("the agent is not listening on {port}/udp"),
             "pass the port the agent was started with as `--listen`",
         ),
-        (Some((_, holder)), Standing::Alone | Standing::Member) if holder.contains("muster") => {
-            Finding::ok("port", format!("the agent is listening on {port}/udp"))
-        }
-        (Some((_, holder)), _) => Finding::problem(
+        (Some(holder), _) => Finding::problem(
             "port",
             format!("{port}/udp is already in use by {holder}"),
             "stop that program, or start the agent with `--listen 0.0.0.0:PORT`",

@@ -206,3 +206,21 @@ fn firewalld_gets_the_command_for_each_thing_that_it_rejects() {
     check(&[has_port, has_pool], "", &[]);
     check(&[has_port], "allow-host-ipv6 docker-forwarding", &[]);
 }
+
+#[test]
+fn an_agent_recognizes_its_own_socket() {
+    // On Linux, the first socket is for both address families, like that of an agent.
+    for (bound, listen) in [("[::]:0", [0, 0, 0, 0]), ("127.0.0.1:0", [127, 0, 0, 1])] {
+        let socket = std::net::UdpSocket::bind(bound).unwrap();
+        let port = socket.local_addr().unwrap().port();
+        let subject = Subject {
+            data_dir: "/nowhere".into(),
+            docker: String::new(),
+            listen: (listen, port).into(),
+            pool: crate::config::default_pool(),
+            overlay: crate::model::Overlay::Quic,
+            agent: Standing::Member,
+        };
+        assert_eq!(machine::port(&subject).found, format!("the agent is listening on {port}/udp"));
+    }
+}

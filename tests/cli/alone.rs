@@ -12,16 +12,6 @@ error: no agent is running on `[DIR]/muster.sock`
 ";
 
 #[test]
-fn version_is_data() {
-    let sandbox = Sandbox::new();
-    let version = env!("CARGO_PKG_VERSION");
-    check(&sandbox.run("version"), 0, &format!("muster {version}\n"), "");
-    check(&sandbox.run("--version"), 0, &format!("muster {version}\n"), "");
-    let json = format!("{{\n  \"version\": \"{version}\"\n}}\n");
-    check(&sandbox.run("version --json"), 0, &json, "");
-}
-
-#[test]
 fn what_a_command_does_is_not_under_what_says_which_project() {
     let help = Sandbox::new().run("up --help").stdout;
     let (own, project) = help.split_once("Project options:").expect("it is about a project");

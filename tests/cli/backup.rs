@@ -246,7 +246,7 @@ fn a_lost_cluster_is_founded_anew_and_people_go_on() {
     inside("backup::a_lost_cluster_is_founded_anew_and_people_go_on", || {
         let lost = host(7400);
         well(&lost.run("init --name one --label disk=ssd"));
-        well(&lost.run("up"));
+        well(&lost.run("up --no-monitor"));
         well(&lost.run("configs create shared key"));
         let laptop = laptop();
         let invitation = lost.token("operator create anna");
@@ -303,7 +303,7 @@ fn a_cluster_that_lives_is_not_founded_twice_and_an_old_host_comes_back_into_it(
     inside(name, || {
         let (old, new) = (host(7400), host(7401));
         well(&old.run("init --name old"));
-        well(&old.run("up"));
+        well(&old.run("up --no-monitor"));
         well(&old.run("cluster backup save.age"));
         let laptop = laptop();
         let invitation = old.token("operator create anna");
@@ -334,7 +334,7 @@ fn a_host_that_was_left_out_is_told_so_when_it_is_back() {
     inside("backup::a_host_that_was_left_out_is_told_so_when_it_is_back", || {
         let (old, new) = (host(7400), host(7401));
         well(&old.run("init --name old"));
-        well(&old.run("up"));
+        well(&old.run("up --no-monitor"));
         well(&old.run("cluster backup save.age"));
         copy_backup(&old, &new);
         lose(&old, 7400);
@@ -352,7 +352,7 @@ fn what_a_crash_left_behind_is_no_part_of_the_next_cluster() {
     inside("backup::what_a_crash_left_behind_is_no_part_of_the_next_cluster", || {
         let host = host(7400);
         well(&host.run("init --name one"));
-        well(&host.run("up"));
+        well(&host.run("up --no-monitor"));
         host.stop();
         // The identity is written last. Without it, the host is not a member.
         let data = host.sandbox.project().join("../data");
@@ -387,7 +387,7 @@ fn a_host_leaves_its_own_cluster_and_joins_another() {
         let (one, two) = (host(7400), host(7401));
         well(&one.run("init --name one"));
         well(&two.run("init --name two"));
-        well(&two.run("up"));
+        well(&two.run("up --no-monitor"));
         let token = one.token("token create");
         let join = format!("join {token} --name two");
         refused(&two.run(&join), 1, "to join another cluster, run `muster leave` first");

@@ -88,7 +88,7 @@ fn what_is_followed_goes_on_when_hosts_come_back_and_join() {
         well(&one.run("init --name one"));
         let token = one.token("token create");
         well(&two.run(&format!("join {token} --name two")));
-        well(&one.run("up"));
+        well(&one.run("up --no-monitor"));
 
         let logs = Followed::new(&one, "logs -f");
         let events = Followed::new(&one, "events -f");

@@ -36,6 +36,8 @@ fn installers_find_a_version_that_they_accept() {
     let sandbox = Sandbox::new();
     check(&run(&sandbox, "docker-compose", "version --short"), 0, "5.5.1\n", "");
     check(&run(&sandbox, "docker-compose", "version"), 0, "Docker Compose version v5.5.1\n", "");
+    let json = "{\n  \"version\": \"5.5.1\"\n}\n";
+    check(&run(&sandbox, "docker-compose", "version --format json"), 0, json, "");
     for words in ["--version", "-v"] {
         let ended = run(&sandbox, "docker-compose", words);
         assert_eq!(ended.code, 0, "{}", ended.stderr);
@@ -43,6 +45,15 @@ fn installers_find_a_version_that_they_accept() {
     }
     let own = sandbox.run("version --short").stdout;
     assert_eq!(own.trim(), env!("CARGO_PKG_VERSION"));
+}
+
+#[test]
+fn scripts_may_restart_and_pause_before_the_first_up() {
+    let cluster = Cluster::new(SHOP);
+    for words in ["restart", "pause", "unpause"] {
+        let nothing = "nothing to do: there are no containers\n";
+        check(&run(&cluster.sandbox, "docker-compose", words), 0, "", nothing);
+    }
 }
 
 #[test]

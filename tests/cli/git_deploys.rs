@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use data_encoding::BASE64;
 use muster::api::{GitState, GitView};
@@ -139,6 +140,20 @@ fn an_app_follows_its_branch_and_shows_drift() {
         refused(&host.run(&add), 1, "cannot ask for confirmation");
         let checkouts = fs::read_dir(host.sandbox.project().join("../data/git")).unwrap();
         assert_eq!(checkouts.count(), 0);
+    });
+}
+
+#[test]
+fn sync_waits_for_a_restart_that_followed_the_commit() {
+    inside("git_deploys::sync_waits_for_a_restart_that_followed_the_commit", || {
+        let (host, repository) = (cluster(), Repository::new());
+        let slow = Behaviour { stop_delay: Duration::from_secs(2), ..<_>::default() };
+        host.engine.with(|engine| engine.add_image("nginx:slow", FakeImage::new(slow)));
+        repository.commit("compose.yaml", &web("nginx:slow", ""));
+        well(&host.run(&format!("deploy git {}", repository.path())));
+        well(&host.run("restart -p shop -d"));
+        well(&host.run("deploy sync shop"));
+        assert_eq!(status(&host).state, GitState::Synced);
     });
 }
 

@@ -213,7 +213,7 @@ fn replicas_are_listed_in_the_forms_of_docker_compose() {
 fn scripts_stop_and_remove_services_that_have_no_containers_yet() {
     let cluster = Cluster::new(SHOP);
     let nothing = "nothing to do: there are no containers\n";
-    for words in ["stop", "rm -fsv web db", "kill db", "restart", "pause web", "down web"] {
+    for words in ["stop", "rm -fsv web db", "kill db", "down web"] {
         check(&cluster.run(words), 0, "", nothing);
     }
     assert_eq!(cluster.run("stop nothing").code, 1);

@@ -28,7 +28,7 @@ fn up_returns_when_a_service_serves_and_says_that_it_is_still_watched() {
     cluster.agent.state().rollouts.insert("web".into(), update);
     let order = "    deploy: { update_config: { order: start-first } }\n";
     cluster.sandbox.write("compose.yaml", &format!("{SHOP}{order}"));
-    let ended = cluster.run("up");
+    let ended = cluster.run("up --no-monitor");
     let end = "app `shop` is up after [TIME] s\n\
                the cluster is still watching `web` for crashes; check with `muster ps -p shop`\n";
     assert!(ended.code == 0 && ended.stderr.ends_with(end), "{ended:?}");
@@ -48,7 +48,7 @@ fn up_waits_for_the_verdict_if_the_command_or_the_file_asks_for_it() {
     ] {
         let cluster = Cluster::new(&format!("{SHOP}    {setting}\n"));
         cluster.agent.state().watched = vec!["web".into()];
-        let up = cluster.sandbox.command(words).spawn().unwrap();
+        let up = cluster.sandbox.command(words).arg("--no-monitor").spawn().unwrap();
         // The fake reports `web` as watched after a few queries.
         wait_until("`up` keeps asking", || {
             cluster.agent.state().apps.values().any(|(_, n_queries)| *n_queries > 8)

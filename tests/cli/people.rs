@@ -238,7 +238,7 @@ fn which_agent_is_used_is_plain(laptop: &Sandbox) {
 }
 
 fn the_app_is_brought_up_from_elsewhere(laptop: &Sandbox) {
-    let ended = laptop.run("up");
+    let ended = laptop.run("up --no-monitor");
     well(&ended);
     assert!(ended.stderr.contains("app `shop` is up after"), "{}", ended.stderr);
     assert!(!ended.stderr.contains("started an agent"), "{}", ended.stderr);

@@ -44,7 +44,7 @@ fn a_deployer_works_in_one_project_and_sees_no_other() {
             assert!(host.run(command).stderr.contains("`blog`"), "{command}");
         }
         well(&host.run("project revoke blog2 anna"));
-        well(&anna.run("up"));
+        well(&anna.run("up --no-monitor"));
         check(&anna.run("ls -q"), 0, "shop\n", "");
         check(&anna.run("project ls -q"), 0, "shop\n", "");
         check(&anna.run("ps -q"), 0, "api/1\nweb/1\nweb/2\n", "");
@@ -103,7 +103,7 @@ fn an_admin_grants_and_revokes_and_that_applies_at_once() {
         let host = cluster();
         let (anna, ben) = (member(&host, "anna", "admin"), member(&host, "ben", "viewer"));
         anna.write("compose.yaml", &(web("volumes: [data:/data]") + "volumes: {data: }\n"));
-        well(&anna.run("up"));
+        well(&anna.run("up --no-monitor"));
         check(&ben.run("ps -q"), 0, "web/1\n", "");
         refused(&ben.run("scale web=2"), 1, "has the role `viewer` in project `shop`");
         refused(&anna.run("project grant blog anna admin"), 1, "no role in project `blog`");
@@ -158,7 +158,7 @@ fn limits_refuse_growth_and_stop_nothing() {
             refused(&host.run("plan"), 1, words);
         }
         write("cpus: 0.25, mem_limit: 128M, scale: 3");
-        well(&host.run("up"));
+        well(&host.run("up --no-monitor"));
         refused(&host.run("scale web=5"), 1, "needs 1.25 CPUs");
         refused(&host.run("run --publish 9000:80 web"), 1, "needs 1 published port");
 

@@ -82,6 +82,7 @@ fn backups_are_listed_with_problems() {
 #[test]
 fn data_is_only_replaced_after_a_question() {
     let cluster = cluster();
+    assert_eq!(cluster.run("up -d").code, 0);
     let unasked = cluster.run("restore shop");
     assert!(unasked.code == 1 && unasked.stderr.contains("will be deleted"), "{unasked:?}");
     assert_eq!(cluster.run("restore shop --dry-run").code, 0);

@@ -157,7 +157,7 @@ fn an_external_secret_reaches_the_app_and_nobody_who_may_only_look() {
         // From the other host.
         let names = || two.run("secret ls -q").stdout + &two.run("configs ls -q").stdout;
         wait_until("both on the other host", || names() == "db_password\nsite\n");
-        well(&two.run("up"));
+        well(&two.run("up --no-monitor"));
         assert_eq!(contents(&two), ["c2VydmVyIHt9", "Zmlyc3Q="]);
         assert_eq!(two.run("plan").code, 0, "nothing would change");
         refused(&two.run("secret rm db_password"), 1, "secret `db_password` is used by app `shop`");

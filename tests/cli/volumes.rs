@@ -56,7 +56,8 @@ fn a_volume_continues_from_its_copy_only_after_a_confirmation() {
 
     let unsure = cluster.run("volume promote shop_data");
     assert!(unsure.code != 0 && unsure.stderr.contains("--yes"), "{unsure:?}");
+    assert_eq!(cluster.run("up -d").code, 0);
     let done = cluster.run("volume promote -y shop_data beta");
-    let words = "the services start on host `beta`; run `muster ps -p shop` to see them\n";
-    assert!(done.code == 0 && done.stderr.ends_with(words), "{done:?}");
+    let words = "starting the services on host `beta`\n";
+    assert!(done.code == 0 && done.stderr.contains(words), "{done:?}");
 }

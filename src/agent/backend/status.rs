@@ -5,16 +5,18 @@ use crate::agent::handle::{Agent, at_once};
 use crate::agent::setup;
 use crate::api::{ApiError, Status};
 use crate::docker::Engine;
+use crate::version::Version;
 
 impl<E: Engine> Agent<E> {
     pub(in crate::agent) async fn status_here(&self) -> Result<Status, ApiError> {
         let info = at_once(self.engine.info()).await;
         let engine_version = info.and_then(Result::ok).map(|info| info.version).unwrap_or_default();
-        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let Version { version, commit } = Version::own();
         let Ok(cluster) = self.cluster() else {
             let was = self.cluster.borrow().as_ref().map(|c| c.identity.cluster().to_owned());
             return Ok(Status {
                 version,
+                commit,
                 name: setup::host_name(),
                 host: None,
                 cluster: None,
@@ -31,6 +33,7 @@ impl<E: Engine> Agent<E> {
         let (hosts_alive, address) = look.await?;
         Ok(Status {
             version,
+            commit,
             name: cluster.settings.name.clone(),
             host: Some(cluster.host.clone()),
             cluster: Some(cluster.identity.cluster().to_owned()),

@@ -32,6 +32,7 @@ pub fn nodes(core: &Core) -> Vec<Node> {
             state_problems: host.facts.state_problems.clone(),
             ingress_problems: host.facts.ingress_problems.clone(),
             agent_version: host.facts.agent_version.clone(),
+            agent_commit: Some(host.facts.agent_commit.clone()).filter(|commit| !commit.is_empty()),
             labels: host.labels().clone(),
             this: *id == core.me(),
         })

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::copies::{exchange, flush, folder, remove_temporary, temporary};
 use super::restic::Restic;
+use crate::agent::ask::ASK;
 use crate::agent::clock::wall_millis;
 use crate::agent::cluster::Cluster;
 use crate::agent::core_handle::stopping;
@@ -14,10 +15,11 @@ use crate::agent::rpc::{Answer, Request, RestoreHere};
 use crate::agent::volumes::{STOP, await_release, saved};
 use crate::api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use crate::docker::{CreateVolume, Engine};
+use crate::logic::Delta;
 use crate::logic::core::{Core, Freeze};
 use crate::logic::volume_backup::restore::{Wish, choose, sample, spec_here};
 use crate::logic::volume_backup::together::Step;
-use crate::model::{AppName, HostId, Snapshot, WallSeconds};
+use crate::model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
 
 /// Name of the temporary volume for test restores, without its suffix.
 const SAMPLE: &str = "muster-check";
@@ -70,8 +72,29 @@ impl<E: Engine> Agent<E> {
         Ok(restored)
     }
 
+    /// Restores volumes for another host, and sends it the state of the app's replicas. Otherwise, that host could
+    /// still see them running as before the restore, and its client would not wait for them.
+    pub(in crate::agent) async fn restore_for(
+        &self,
+        cluster: &Cluster<E>,
+        peer: &HostId,
+        order: &RestoreHere,
+    ) -> Result<(), ApiError> {
+        self.restore_here(cluster, order).await?;
+        let key = RecordKey::Replicas(order.app.clone());
+        let own = move |core: &Core| {
+            let is_it = |record: &&Record| record.owner == *core.me() && record.key == key;
+            core.state().records().filter(is_it).cloned().collect()
+        };
+        let delta = Delta { records: cluster.core.look(own).await?, revisions: Vec::new() };
+        if let Err(error) = self.ask(cluster, peer, &Request::Store(Box::new(delta)), ASK).await {
+            tracing::info!(%peer, %error, "cannot report the replicas after a restore");
+        }
+        Ok(())
+    }
+
     /// Restores volumes on this host: all of them, or none.
-    pub(in crate::agent) async fn restore_here(
+    async fn restore_here(
         &self,
         cluster: &Cluster<E>,
         order: &RestoreHere,

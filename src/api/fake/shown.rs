@@ -45,11 +45,22 @@ pub(super) fn node(index: usize) -> Node {
         state_problems: Vec::new(),
         ingress_problems: Vec::new(),
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
+        agent_commit: None,
         labels: BTreeMap::new(),
         this: index == 0,
         route: None,
         zone: None,
     }
+}
+
+/// Returns the hosts that have not been removed.
+pub(super) fn nodes(state: &FakeState) -> Vec<Node> {
+    let with_build = |node: Node| match state.builds_of_hosts.get(&node.name).cloned() {
+        Some(build) => Node { agent_version: build.version, agent_commit: build.commit, ..node },
+        None => node,
+    };
+    let nodes = (0..HOSTS.len()).map(node).map(with_build);
+    nodes.filter(|node| !state.removed.contains(&node.name)).collect()
 }
 
 pub(super) fn index_of(host: &str) -> Result<usize, ApiError> {

@@ -14,6 +14,7 @@ use crate::docker::{Answer, BuildImage};
 use crate::model::{
     AppName, ComposeContainer, ProjectRole, SealedRevision, ServiceName, StoredName,
 };
+use crate::version::Version;
 
 /// State of the fake backend, which tests can read and change.
 #[derive(Debug, Default)]
@@ -22,6 +23,10 @@ pub struct FakeState {
     pub in_cluster: bool,
     /// Apps: the revision, and the number of queries since then.
     pub apps: BTreeMap<AppName, (SealedRevision, usize)>,
+    /// Number of queries for which this host does not know its apps, as if they had not arrived from the coordinator.
+    pub lag: usize,
+    /// Hosts that run another build than this program, by name.
+    pub builds_of_hosts: BTreeMap<String, Version>,
     /// All accepted revisions, oldest first.
     pub history: Vec<SealedRevision>,
     /// Progress of updates by service.
@@ -94,6 +99,8 @@ pub struct FakeState {
     pub certificates: Vec<OwnCertificateView>,
     /// All requests to restore volumes, oldest first.
     pub restored_volumes: Vec<RestoreVolumes>,
+    /// Whether a standby copy was promoted, which moves all replicas from the first host to the second.
+    pub is_promoted: bool,
     /// Images that were pulled.
     pub pulled: BTreeSet<String>,
     /// Pushed images, and their names in the registry.
@@ -112,4 +119,18 @@ pub struct FakeState {
     pub askers: Vec<Asker>,
     /// Error to return for the next call of any kind.
     pub next_error: Option<ApiError>,
+}
+
+impl FakeState {
+    /// Counts a query towards [`Self::lag`]. Returns true if it must not see the apps yet.
+    pub(super) fn lags(&mut self) -> bool {
+        let lags = self.lag > 0 && !self.apps.is_empty();
+        self.lag -= usize::from(lags);
+        lags
+    }
+
+    /// Starts the replicas of all apps from the beginning.
+    pub(super) fn restart_apps(&mut self) {
+        self.apps.values_mut().for_each(|(_, looks)| *looks = 0);
+    }
 }

@@ -142,6 +142,7 @@ impl VolumeBackups for FakeBackend {
             let mut state = self.state();
             state.askers.push(asker.clone());
             state.restored_volumes.push(request);
+            state.restart_apps();
         }
         let volume = RestoredVolume {
             volume: VOLUME.to_owned(),

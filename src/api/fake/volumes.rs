@@ -67,6 +67,11 @@ impl Volumes for FakeBackend {
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
         self.ready()?.askers.push(asker.clone());
+        if !request.dry_run {
+            let mut state = self.state();
+            state.is_promoted = true;
+            state.restart_apps();
+        }
         Ok(VolumePromoted {
             app: "shop".into(),
             volumes: [request.volume.clone()].into(),

@@ -7,7 +7,7 @@ use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 
 use crate::api::client::Client;
 use crate::api::{Advice, ApiError, CheckoutDone, CheckoutJob, GitPlan, GitProject};
-use crate::cli::apply::{self, Wait};
+use crate::cli::apply;
 use crate::cli::args::{CheckoutArgs, ProjectArgs, ProjectRest};
 use crate::cli::errors::{CliError, Kind, Outcome};
 use crate::cli::wanted::{Manner, Selection, Wanted};
@@ -61,7 +61,7 @@ async fn carry_out(job: CheckoutJob, context: &Context) -> Result<CheckoutDone, 
     };
     let Some(command) = job.command else { return Ok(CheckoutDone { plan, submitted: None }) };
     // Without progress, the error of a failed build contains its last lines.
-    let applied = up::apply_project(wanted, &command, Wait::No, &context.silent()).await?;
+    let applied = up::apply_project(wanted, &command, None, &context.silent()).await?;
     Ok(CheckoutDone { plan, submitted: Some(applied.submitted) })
 }
 

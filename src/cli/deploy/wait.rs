@@ -6,7 +6,7 @@ use super::status;
 use crate::api::client::Client;
 use crate::api::{GitAccepted, GitState, GitView, Submitted, short_commit};
 use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::follow::{Goal, LOOK, PATIENCE, Until, follow, is_passing};
+use crate::cli::follow::{Goal, LOOK, PATIENCE, Until, follow, follow_current, is_passing};
 use crate::cli::{Context, args, printer, show};
 use crate::model::AppName;
 
@@ -50,12 +50,17 @@ impl WaitArgs {
         if let Some((revision, sequence)) = view.revision.clone().zip(view.sequence)
             && view.drift.is_empty()
             && !view.blocked
-            && !is_superseded(&client, app, sequence).await
         {
-            let submitted = Submitted { revision, sequence, changed: true, stored: 0, alive: 0 };
-            let limit = Some(self.timeout.saturating_sub(begun.elapsed()));
-            let goal = Goal { app, submitted: &submitted, until: Until::Ready, limit };
-            follow(context, &client, &goal).await?;
+            let left = self.timeout.saturating_sub(begun.elapsed());
+            if is_superseded(&client, app, sequence).await {
+                follow_current(context, app, Until::Ready, left).await?;
+            } else {
+                let submitted =
+                    Submitted { revision, sequence, changed: true, stored: 0, alive: 0 };
+                let goal =
+                    Goal { app, submitted: &submitted, until: Until::Ready, limit: Some(left) };
+                follow(context, &client, &goal).await?;
+            }
             view = client.git_source(app).await?;
         }
         print_json(&view, context)?;

@@ -2,6 +2,7 @@
 
 use super::Change;
 use crate::cli::args::ProjectArgs;
+use crate::cli::drop_in::Dialect;
 use crate::cli::errors::CliError;
 use crate::cli::{Context, project};
 use crate::model::{Intent, ServiceName};
@@ -38,6 +39,24 @@ pub(in crate::cli) async fn existing(
         return Ok(None);
     }
     Change::select(&current?, &there).map(Some)
+}
+
+/// Like [`existing`], for commands that cannot achieve their goal without containers. Only Docker Compose succeeds then.
+///
+/// # Errors
+///
+/// If the app is not running, or does not have one of the services.
+pub(super) async fn required(
+    project: &ProjectArgs,
+    services: &[String],
+    context: &Context,
+) -> Result<Option<Change>, CliError> {
+    match context.dialect {
+        Dialect::Compose => existing(project, services, context).await,
+        Dialect::Muster => {
+            Change::of(&project::app_name(project)?, services, context).await.map(Some)
+        }
+    }
 }
 
 /// Returns true if there is a Compose file with these services.

@@ -57,6 +57,7 @@ fn node(name: &str, liveness: Liveness) -> Node {
         state_problems: Vec::new(),
         ingress_problems: Vec::new(),
         agent_version: "0.1.0".to_owned(),
+        agent_commit: None,
         labels: Default::default(),
         this: false,
         route: None,

@@ -2,6 +2,7 @@
 
 use crate::api::PromoteVolume;
 use crate::cli::errors::{CliError, Outcome};
+use crate::cli::users::WaitArgs;
 use crate::cli::{Context, show, terminal};
 
 /// Continue with the standby copy of a volume whose host has failed
@@ -16,6 +17,8 @@ pub(super) struct PromoteArgs {
     /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
     /// Name, as `muster volume ls` shows it
     volume: String,
     /// Host with the copy [default: the one with the newest copy]
@@ -57,8 +60,8 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
         context.printer.json(&promoted)?;
     }
     let (app, host) = (&promoted.app, &promoted.host);
-    context
-        .printer
-        .say(&format!("the services start on host `{host}`; run `muster ps -p {app}` to see them"));
+    context.printer.say(&format!("starting the services on host `{host}`"));
+    let volumes = promoted.volumes.iter().map(|volume| (volume, host));
+    args.wait.until_running(app, volumes, Some(&promoted.from), context).await?;
     Ok(Outcome::Done)
 }

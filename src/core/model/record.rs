@@ -231,6 +231,9 @@ pub struct HostFacts {
     /// Version of its agent.
     #[serde(default)]
     pub agent_version: String,
+    /// Git commit that its agent was built from. Empty if the agent is older, or was built without Git.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub agent_commit: String,
     /// Whether Docker's disk has no space for another image.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
@@ -315,6 +318,7 @@ impl HostFacts {
             platform: String::new(),
             engine_version: String::new(),
             agent_version: String::new(),
+            agent_commit: String::new(),
             disk_full: false,
             store_failing: false,
             steps_aside: false,
