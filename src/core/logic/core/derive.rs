@@ -323,6 +323,10 @@ impl Core {
             let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
             let mut network = network_intent(&view, self.facts.subnet);
             network.former_resolvers.clone_from(&self.former_resolvers);
+            if self.state.is_removed(&self.me) {
+                // It would never learn that a site is gone, or has a new password.
+                network.sites = <_>::default();
+            }
             let names = Arc::new(name_table(&view));
             if self.network.as_ref() != Some(&network) {
                 debug_assert!(outdated, "`Core::published` missed a change of {network:?}");
