@@ -9,6 +9,7 @@ use super::claims::{Claim, has_image, may_equal, requested_urls, route_share};
 use super::escapes;
 use crate::model::{
     Deployment, Job, Mount, MountSource, Placement, Replicas, Revision, ScaleMetric, ServiceName,
+    host_matches,
 };
 
 /// The network of services that name none. It is open to all of them.
@@ -189,11 +190,7 @@ fn host_of(url: &str) -> Option<String> {
 /// Returns true if a request can match both host names, either of which may be a wildcard.
 fn overlap(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|host| host.trim_end_matches('.').to_ascii_lowercase());
-    let covers = |pattern: &str, host: &str| {
-        let parent = pattern.strip_prefix("*.");
-        parent.is_some() && parent == host.split_once('.').map(|(_, parent)| parent)
-    };
-    one == other || covers(&one, &other) || covers(&other, &one)
+    host_matches(&one, &other) || host_matches(&other, &one)
 }
 
 /// Returns true if a service or job is the same in both revisions, with its networks and volumes, except for what
