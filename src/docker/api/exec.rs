@@ -102,8 +102,15 @@ async fn too_late(
     (id, exec): (&str, &str),
     limit: Duration,
 ) -> EngineError {
-    if let Ok(told) = inspect_exec(link, action, exec).await {
-        signal(&told, id, &[Signal::KILL]);
+    // A busy engine may still be starting it. Until then, it has no process to kill.
+    let deadline = Instant::now() + ASK_LIMIT;
+    while let Ok(told) = inspect_exec(link, action, exec).await {
+        let is_starting = told.exit_code.is_none() && told.pid.is_none_or(|pid| pid == 0);
+        if !is_starting || Instant::now() >= deadline {
+            signal(&told, id, &[Signal::KILL]);
+            break;
+        }
+        sleep(PAUSE).await;
     }
     EngineError::TimedOut { action: action.to_owned(), limit }
 }
