@@ -1,7 +1,9 @@
-# Everything a developer runs. Thin: what takes more than a line is in tests/cluster/*.sh.
+# Everything a developer runs. Thin: what takes more than a line is in a script below tests/.
 .DEFAULT_GOAL := help
-.PHONY: help setup build test test-engines test-upgrade chaos lint check docs parity behave export-check demo lab bench
-.PHONY: examples proxies api-fuzz package conform sim scale fuzz clean
+.PHONY: help setup nextest images releases build test test-docker28 test-engines test-upgrade chaos lint check docs
+.PHONY: parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz clean
+
+export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
 CARGO ?= cargo
 HOSTS ?=
@@ -16,12 +18,27 @@ TARGET ?= load
 SECONDS ?= 60
 PART ?=
 EXAMPLE ?=
+TESTS ?=
+
+# The profiles are in .config/nextest.toml. Tests that skip themselves are listed at the end (tests/support/skip.rs).
+SKIPPED = $(or $(CARGO_TARGET_DIR),target)/tmp/skipped
+nextest = rm -f $(SKIPPED); $(2) $(CARGO) nextest run --workspace --locked --profile $(1) $(TESTS); \
+	code=$$?; [ ! -e $(SKIPPED) ] || cat $(SKIPPED); exit $$code
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install what is missing (Docker Engine, debootstrap, …) from the distribution
-	@tests/cluster/setup.sh
+setup: nextest ## Install what is missing (Docker Engine, debootstrap, cargo-nextest, …)
+	@tests/lab/setup.sh
+
+nextest:
+	@tests/lab/cargo-tool.sh cargo-nextest=0.9.132
+
+images: setup
+	@tests/lab/images.sh store >/dev/null
+
+releases:
+	@for commit in 08e459d 1daf47a; do CARGO="$(CARGO)" tests/compat/released.sh program $$commit >/dev/null || exit; done
 
 build: ## Build the `muster` binary (target/debug/muster)
 	@$(CARGO) build --locked
@@ -29,43 +46,39 @@ build: ## Build the `muster` binary (target/debug/muster)
 package: ## Build static programs and Debian packages for amd64 and arm64, in target/package
 	@CARGO="$(CARGO)" src/package/package.sh build
 
-# Where nothing can be installed, the tests that need it say so themselves.
-test: ## Run every test, those on real Docker hosts included (needs Linux and root)
-	@[ "$${MUSTER_SKIP_CLUSTER:-}" = 1 ] || tests/cluster/setup.sh || true
-	@$(CARGO) test --workspace --locked --no-fail-fast
+test: images ## Run the tests, with those on real Docker hosts (Linux, root): TESTS=NAME selects some
+	@$(if $(TESTS),,$(CARGO) test --workspace --locked --doc --quiet)
+	@$(call nextest,default)
 
-# Each engine runs the tests of `engine`, which depend on it.
-test-engines: ## Run the cluster tests on Docker 28, and some on Docker 26 and the containerd image store
-	@code=0; run() { tests/cluster/engine.sh run "$$1" $(CARGO) test --locked -p muster --test cluster \
-		--no-fail-fast -- $$2 || code=1; }; \
-	run 28; run 28 "--ignored reachability::"; \
-	$(CARGO) test --locked -p muster --test cluster -- --ignored reachability:: || code=1; \
-	run 28-containerd "engine:: transfers::"; run 26 engine::; exit $$code
+test-upgrade: images releases ## Test rolling upgrades from both releases and back; the first run builds them
+	@$(call nextest,upgrade)
 
-# The first run builds the released version, which takes minutes. MUSTER_RELEASED=PATH uses an existing program.
-test-upgrade: ## Test a rolling upgrade from the released version and back
-	@released=$${MUSTER_RELEASED:-$$(CARGO="$(CARGO)" tests/compat/released.sh program)} && \
-		MUSTER_RELEASED=$$released $(CARGO) test --locked -p muster --test cluster -- --ignored upgrade
+test-docker28: images ## Run the tests that depend on the engine on Docker 28
+	@$(call nextest,engine,tests/lab/engine.sh run 28)
+
+test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 26 and the containerd image store
+	@$(call nextest,cluster,tests/lab/engine.sh run 28)
+	@$(call nextest,engine,tests/lab/engine.sh run 28-containerd)
+	@$(call nextest,engine,tests/lab/engine.sh run 26)
 
 chaos: setup build ## Break parts of a cluster at random, under load: SECONDS=60 SEED=1 FAULTS=power-cut,disk-full
-	@python3 -B tests/cluster/chaos --seconds $(SECONDS) --seed $(SEED) $(if $(FAULTS),--faults $(FAULTS))
+	@python3 -B tests/chaos --seconds $(SECONDS) --seed $(SEED) $(if $(FAULTS),--faults $(FAULTS))
 
+# `--examples` selects the same features as the tests, so that `doc` reuses what `clippy` has checked.
 lint: ## Check format, lints, links of the documentation and dependencies
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	@$(CARGO) doc --workspace --no-deps --document-private-items --locked --quiet
+	@$(CARGO) doc --workspace --lib --examples --no-deps --document-private-items --locked --quiet
 	@tests/lint.sh
-	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check bans licenses sources; \
-	else echo "check: NOT CHECKED: licenses and banned crates (cargo install cargo-deny --locked)"; fi
 
-check: lint ## Run the lints and every test that needs no Docker
-	@MUSTER_SKIP_CLUSTER=1 $(CARGO) test --workspace --locked --no-fail-fast
+check: lint nextest ## Run the lints and every test that needs neither root nor Docker
+	@$(call nextest,check)
 
 docs: ## Write the pages of docs/reference that come from the program
-	@MUSTER_BLESS=1 $(CARGO) test -q --locked -p muster -p muster-translate --lib --test docs reference_page
+	@MUSTER_BLESS=1 $(CARGO) test -q --locked --workspace --lib --test docs reference_page
 
 parity: ## Compare `muster config` with Docker Compose: CORPUS=folder with files.tsv (repo, path)
-	@ORACLE=$${ORACLE:-$$(tests/cluster/peer.sh)} CORPUS=$(CORPUS) \
+	@ORACLE=$${ORACLE:-$$(tests/lab/peer.sh)} CORPUS=$(CORPUS) \
 		$(CARGO) test -q --locked -p muster --test parity
 
 behave: setup build ## Compare what services see and reach with Docker Compose: FILES="a.yaml b.yaml" or CORPUS=folder
@@ -86,19 +99,19 @@ examples: setup $(if $(MUSTER),,build) ## Run the larger examples on three Docke
 	@python3 -B -m tests.examples $(if $(RESULTS),--results "$(RESULTS)") $(EXAMPLE)
 
 demo: setup build ## Show muster on three Docker hosts, one of which loses its power
-	@tests/cluster/demo.sh
+	@tests/lab/demo.sh
 
-lab: setup ## Start three Docker hosts to try things on (tests/cluster/lab.sh says how)
-	@tests/cluster/lab.sh up $(or $(HOSTS),3)
-	@tests/cluster/lab.sh status
-	@echo "enter one: tests/cluster/lab.sh exec h1 bash    remove them: tests/cluster/lab.sh down"
+lab: setup ## Start three Docker hosts to try things on (tests/lab/lab.sh says how)
+	@tests/lab/lab.sh up $(or $(HOSTS),3)
+	@tests/lab/lab.sh status
+	@echo "enter one: tests/lab/lab.sh exec h1 bash    remove them: tests/lab/lab.sh down"
 
 bench: setup ## Measure muster beside plain Docker and Docker Swarm
 	@$(CARGO) build --release --locked
-	@tests/cluster/bench.sh $(FIGURES)
+	@tests/bench/bench.sh $(FIGURES)
 
 conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=command H2SPEC=command
-	@tests/cluster/conform.sh
+	@tests/bench/conform.sh
 
 # Optimised, with every assertion on; what it is linked with is as the other tests have it.
 OPTIMISED := $(foreach crate,muster muster-core muster-docker muster-swarm, \
@@ -117,6 +130,6 @@ fuzz: ## Feed broken input to a parser: TARGET=load SECONDS=60
 	@tests/fuzz/run.sh $(TARGET) $(SECONDS)
 
 clean: ## Remove the build, the lab and its images
-	@tests/cluster/lab.sh down
+	@tests/lab/lab.sh down
 	@$(CARGO) clean
 	@rm -rf --one-file-system .lab

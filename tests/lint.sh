@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Checks the repository's Python, JavaScript and shell. A tool that is not installed is said to be missing; that is no failure.
+# Checks the repository's Python, JavaScript, shell and dependencies. A missing tool is reported, and is a failure in CI.
 set -euo pipefail
 cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.."
 
 has() { # TOOL WHAT HOW
   if command -v "$1" >/dev/null; then return; fi
   echo "check: NOT CHECKED: $2 ($3)"
+  [[ -z ${CI:-} ]] || exit 1
   return 1
 }
 
@@ -14,7 +15,9 @@ if has ruff "style of Python" "pipx install ruff"; then
   ruff format --check --quiet
 fi
 if has mypy "types of Python" "pipx install mypy"; then
-  for tool in tests/behave tests/cluster/chaos tests/cluster/ingress_rate.py; do mypy --strict --no-error-summary "$tool"; done
+  for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py; do
+    mypy --strict --no-error-summary "$tool"
+  done
   mypy --strict --no-error-summary --package tests.examples
   mypy --strict --no-error-summary --ignore-missing-imports --allow-untyped-decorators --package tests.schemathesis
   # Playwright's types are only known after `make setup`.
@@ -34,4 +37,7 @@ if has oxlint "JavaScript of the dashboard" "npm install --global oxlint"; then
 fi
 if has shellcheck "shell scripts" "apt-get install shellcheck"; then
   git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --severity=warning
+fi
+if has cargo-deny "licenses and banned crates" "tests/lab/cargo-tool.sh cargo-deny=0.19.0"; then
+  cargo deny --log-level error check bans licenses sources
 fi

@@ -80,6 +80,20 @@ const MAY_SPAWN: &[(&str, &str)] = &[
     ("dns/src/", "a crate of its own; its sets end with the server that owns them"),
 ];
 
+/// Files with an asynchronous lock, each with its reason. Clippy keeps all other locks from being held across an await.
+const ASYNC_LOCKS: &[(&str, &str)] = &[
+    ("src/network/overlay/carry.rs", "tunnels take turns to write to the one device"),
+    ("src/swarm/tunnel/sealed.rs", "its only reader waits for packets with it"),
+];
+
+/// The only tests that CI does not run, by the start of their names.
+const IGNORED: &[(&str, &str)] = &[
+    ("scale_", "they take many minutes: `make scale`"),
+    ("measure_", "they print figures and check nothing: `make bench`"),
+    ("weigh_", "other tests run them in a process of their own, to measure its memory"),
+    ("plan_of_one_size", "`measure_plans` runs it in a process of its own"),
+];
+
 /// The only place that prints.
 const PRINTER: &str = "src/cli/printer";
 
@@ -250,6 +264,45 @@ fn tasks_are_started_by_the_supervisor() {
         }
     }
     none("spawn through `Supervisor`, or give a reason in tests/tidy.rs", found);
+}
+
+#[test]
+fn asynchronous_locks_are_listed() {
+    let is_lock = |line: &str| {
+        line.contains("tokio::sync::") && ["Mutex", "RwLock"].iter().any(|it| has_word(line, it))
+    };
+    let sources = sources(&["src", "dns/src"]);
+    let found = sources.iter().filter(|source| source.code.iter().any(|(_, line)| is_lock(line)));
+    let found: Vec<&str> = found.map(|source| source.path.as_str()).collect();
+    assert_eq!(found, ASYNC_LOCKS.iter().map(|(path, _)| *path).collect::<Vec<_>>());
+}
+
+#[test]
+fn ignored_tests_are_listed() {
+    let mut names = Vec::new();
+    for source in sources(&["src", "dns", "tests"]) {
+        let mut lines = source.text.lines().map(str::trim_start);
+        while lines.any(|line| line.starts_with("#[ignore")) {
+            let name = lines.find_map(|line| line.split_once("fn ")).expect("a test follows").1;
+            names.push(name.to_owned());
+        }
+    }
+    let is_unused = |start: &&str| !names.iter().any(|name| name.starts_with(start));
+    let unused = IGNORED.iter().map(|(start, _)| *start).filter(is_unused);
+    none("no longer ignored; take it off the list", unused.map(str::to_owned).collect());
+    names.retain(|name| !IGNORED.iter().any(|(start, _)| name.starts_with(start)));
+    none("run it in CI, or give a reason in tests/tidy.rs", names);
+}
+
+#[test]
+fn tests_only_skip_through_the_shared_function() {
+    let is_skip = |line: &&str| line.to_lowercase().contains(concat!("\"skip", "ped:"));
+    let mut found = Vec::new();
+    for source in sources(&["src", "dns", "tests"]) {
+        let lines = source.text.lines().filter(is_skip);
+        found.extend(lines.map(|line| format!("{}: {}", source.path, line.trim())));
+    }
+    none("call `skip` of tests/support/skip.rs, which fails in CI", found);
 }
 
 #[test]

@@ -379,7 +379,7 @@ fn write_usage(text: &mut Text, replicas: &[ReplicaStats]) {
 }
 
 #[cfg(test)]
-#[path = "../../tests/cluster/prometheus.rs"]
+#[path = "../../tests/cluster/support/prometheus.rs"]
 mod prometheus;
 #[cfg(test)]
 mod tests;

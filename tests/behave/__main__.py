@@ -49,8 +49,8 @@ def main() -> int:
             [lab.SCRIPTS / "peer.sh"], stdout=subprocess.PIPE, text=True, check=False
         ).stdout.strip()
         if not compose:
-            print("behave: skipped: Docker Compose cannot be fetched")
-            return 0
+            print("behave: Docker Compose is missing; install micromamba, which fetches it")
+            return 77
         with lab.Lab(options.muster) as hosts:
             for number, result in enumerate(run(hosts, compose, missing), 1):
                 results[result.file] = result

@@ -1,6 +1,6 @@
 """The hosts that files run on: three with muster, one with Docker alone, and a client outside.
 
-Everything is done through `tests/cluster/lab.sh`; this module knows nothing of Compose files.
+Everything is done through `tests/lab/lab.sh`; this module knows nothing of Compose files.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any
 
 HERE = pathlib.Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
-SCRIPTS = REPOSITORY / "tests/cluster"
+SCRIPTS = REPOSITORY / "tests/lab"
 PROBE = HERE / "probe"
 
 DOCKER_HOST = "h4"

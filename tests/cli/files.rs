@@ -59,12 +59,8 @@ impl Seen {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 fn row_41_what_only_reads_writes_nothing_and_opens_only_what_the_file_names() {
-    if !Path::new("/usr/bin/strace").exists() {
-        eprintln!("skipped: there is no /usr/bin/strace (`make setup` installs it)");
-        return;
-    }
+    assert!(Path::new("/usr/bin/strace").exists(), "`strace` is missing; run `make setup`");
     let cluster = Cluster::new(FILE);
     let project = cluster.sandbox.project();
     let folder = project.parent().unwrap();

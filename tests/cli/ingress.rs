@@ -1,6 +1,6 @@
 //! `muster ingress`, and certificates that a real agent gets from a real authority on loopback.
 
-#[path = "../cluster/pebble.rs"]
+#[path = "../cluster/support/pebble.rs"]
 mod pebble;
 
 use std::net::Ipv4Addr;

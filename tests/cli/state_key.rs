@@ -1,5 +1,8 @@
 //! The key that encrypts the state on disk, as users see it.
 
+#[path = "../support/skip.rs"]
+mod skip;
+
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 
@@ -36,7 +39,6 @@ fn an_agent_whose_state_key_is_missing_says_what_to_do() {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 fn row_55_a_crash_of_the_agent_writes_no_core_dump() {
     inside("state_key::row_55_a_crash_of_the_agent_writes_no_core_dump", || {
         let Rlimit { maximum, .. } = getrlimit(Resource::Core);
@@ -44,7 +46,7 @@ fn row_55_a_crash_of_the_agent_writes_no_core_dump() {
         let sandbox = machine();
         let sleep = Command::new("sleep").arg("100").current_dir(sandbox.project()).spawn();
         if !dumps(sleep.unwrap()) {
-            return eprintln!("skipped: this machine writes no core dumps");
+            return skip::skip("this machine writes no core dumps");
         }
         let mut agent = sandbox.command("agent");
         let agent = agent.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

@@ -1,70 +1,91 @@
-//! The product as a whole on several real Docker hosts, on one machine: the real binary, the real
-//! engine, real networks, real faults. Slow, so only for what no lower test can show.
-//!
-//! Needs Linux, root and what `make setup` installs; says so in one sentence where it cannot run.
-//! `MUSTER_SKIP_CLUSTER=1` skips these tests.
+//! The whole product on several real Docker hosts on one machine, with real networks and real faults. These tests are
+//! slow, so they only cover what no lower test can. They need Linux, root and what `make setup` installs.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "tests say what they measured")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "tests report what they measured")]
 
-mod adopt;
-mod backup;
-mod builds;
-mod care;
-mod clients;
-mod cluster;
-mod consoles;
-mod copies;
-mod cuts;
-mod dashboard;
-mod data;
-mod databases;
-mod develop;
-mod engine;
-mod faults;
-mod git_deploys;
-mod guestbook;
-mod habits;
-mod health;
-mod hosts;
-mod input;
-mod ipv6;
-mod jobs;
-mod lab;
-mod large;
-mod machines;
-mod matrix;
-mod moves;
-mod names;
-mod networks;
-mod overlay;
-mod packages;
-mod pods;
-mod poison;
-mod ports;
-mod project_files;
-mod projects;
-mod prometheus;
-mod proxies;
-mod reachability;
-mod registries;
-mod reload;
-mod repositories;
-mod scaling;
-mod secrets;
-mod seeing;
-mod sessions;
-mod single;
-mod sites;
-mod snapshots;
-mod stacks;
-mod standby;
-mod stored;
-mod subnets;
-mod systemd;
-mod transfers;
-mod trends;
-mod turns;
-mod updates;
-mod upgrade;
-mod wan;
-mod web;
+mod support;
+
+mod access {
+    mod dashboard;
+    mod projects;
+    mod sessions;
+}
+
+mod apps {
+    mod adopt;
+    pub(crate) mod databases;
+    mod develop;
+    mod git_deploys;
+    mod guestbook;
+    mod habits;
+    mod health;
+    mod input;
+    mod jobs;
+    mod large;
+    mod pods;
+    mod project_files;
+    mod reload;
+    mod scaling;
+    mod secrets;
+    mod single;
+    mod stacks;
+    mod stored;
+    pub(crate) mod updates;
+    mod web;
+}
+
+mod exec {
+    mod consoles;
+    mod copies;
+}
+
+mod faults {
+    mod cuts;
+    mod deaths;
+    mod matrix;
+    mod poison;
+}
+
+mod hosts {
+    mod backup;
+    mod engine;
+    mod machines;
+    mod packages;
+    mod provider;
+    pub(crate) mod systemd;
+    mod upgrade;
+}
+
+mod images {
+    mod builds;
+    mod registries;
+    mod transfers;
+}
+
+mod monitoring {
+    mod care;
+    mod seeing;
+    mod trends;
+}
+
+mod network {
+    mod clients;
+    mod ipv6;
+    mod names;
+    mod networks;
+    pub(crate) mod overlay;
+    mod ports;
+    mod proxies;
+    mod reachability;
+    mod sites;
+    mod subnets;
+    mod wan;
+}
+
+mod volumes {
+    mod data;
+    pub(crate) mod moves;
+    mod repositories;
+    pub(crate) mod snapshots;
+    mod standby;
+}

@@ -12,7 +12,7 @@ from playwright.sync_api import Page, expect
 
 from .browser import PAGE, REPOSITORY, TIMEOUT_MS, BrowserTest, heading
 
-LAB = REPOSITORY / "tests/cluster/lab.sh"
+LAB = REPOSITORY / "tests/lab/lab.sh"
 MUSTER = os.environ.get("MUSTER", str(REPOSITORY / "target/debug/muster"))
 PORT = 7443
 

@@ -37,10 +37,11 @@ fn lists_all(page: &str, files: &[&str], start: &str) {
 
 #[test]
 fn the_page_of_metrics_lists_all() {
-    let parts = ["backups", "certificates", "network", "scalings"];
-    let parts = parts.map(|part| format!("src/agent/metrics/{part}.rs"));
-    let files: Vec<&str> =
-        std::iter::once("src/agent/metrics.rs").chain(parts.iter().map(String::as_str)).collect();
+    let parts = fs::read_dir(root().join("src/agent/metrics")).unwrap();
+    let parts = parts.map(|file| file.unwrap().path()).filter(|path| !path.ends_with("tests.rs"));
+    let parts: Vec<_> = parts.collect();
+    let parts = parts.iter().map(|path| path.to_str().unwrap());
+    let files: Vec<&str> = parts.chain(["src/agent/metrics.rs"]).collect();
     lists_all("metrics.md", &files, "muster_");
     lists_all("metrics.md", &files, "process_");
 }

@@ -17,7 +17,7 @@ REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 PATTERNS = {
     "rust": "src/core/logic/*.rs",
     "python": "tests/behave/*.py",
-    "shell": "tests/cluster/*.sh",
+    "shell": "tests/lab/*.sh",
     "markdown": "docs/guides/*.md",
 }
 N_CLIENTS = 8

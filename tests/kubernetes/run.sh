@@ -19,7 +19,7 @@ tools=$("$HERE/tools.sh")
 python=$tools/venv/bin/python
 [[ -n $tools && -x $python ]] || python=python3
 if "$python" -c 'import yaml' 2>/dev/null; then
-  "$python" -B "$HERE/texts.py" "$muster" "$tools" "$("$REPOSITORY/tests/cluster/peer.sh")"
+  "$python" -B "$HERE/texts.py" "$muster" "$tools" "$("$REPOSITORY/tests/lab/peer.sh")"
 else
   echo 'export-check: NOT CHECKED: awkward texts (needs PyYAML)'
 fi

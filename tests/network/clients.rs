@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use muster::model::{NetworkIntent, Protocol};
 
 use crate::lab::{
-    Agent, B1, CLIENT, HOST_A, HOST_B, Lab, RESOLVER_A, ask_on, intent_a, intent_b, is_wanted,
-    publish, wait_until,
+    Agent, B1, CLIENT, HOST_A, HOST_B, Lab, RESOLVER_A, ask_on, intent_a, intent_b, publish,
+    wait_until,
 };
 
 const OUTSIDE: u16 = 8080;
@@ -40,9 +40,6 @@ fn seen(lab: &Lab, from: &str, to: &str) -> Option<String> {
 
 #[test]
 fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     lab.tunnel();
     for host in ["a", "b"] {
@@ -95,9 +92,6 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
 
 #[test]
 fn nothing_is_left_of_it_on_a_host_that_leaves() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     lab.tunnel();
     let before = lab.ip("b", "rule list");

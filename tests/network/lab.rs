@@ -60,24 +60,12 @@ const DOCKER_RULES: &str = "*filter\n:FORWARD DROP [0:0]\n:DOCKER-USER - [0:0]\n
     -A FORWARD -i mst0 -j ACCEPT\n-A FORWARD -i mst1 -j ACCEPT\n\
     -A DOCKER-USER -j RETURN\nCOMMIT\n";
 
-/// Whether the tests can run here. Says why when they are skipped, and fails when they cannot.
-#[expect(clippy::print_stderr, reason = "a skipped test must say so")]
-pub(crate) fn is_wanted() -> bool {
-    if std::env::var_os("MUSTER_SKIP_CLUSTER").is_some_and(|value| value == "1") {
-        eprintln!("skipped: MUSTER_SKIP_CLUSTER=1 is set");
-        return false;
-    }
-    assert!(
-        rustix::process::geteuid().is_root(),
-        "these tests make network namespaces and need root; MUSTER_SKIP_CLUSTER=1 skips them"
-    );
+fn check_machine() {
+    assert!(rustix::process::geteuid().is_root(), "network namespaces need root");
     for program in ["ip", "nft", "iptables-restore", "unshare"] {
-        assert!(
-            Command::new(program).arg("--version").output().is_ok(),
-            "these tests need the program `{program}`; MUSTER_SKIP_CLUSTER=1 skips them"
-        );
+        let version = Command::new(program).arg("--version").output();
+        assert!(version.is_ok(), "`{program}` is missing; run `make setup`");
     }
-    true
 }
 
 /// The namespaces of one test.
@@ -90,6 +78,7 @@ impl Lab {
     /// The machines and containers of the picture in `main.rs`.
     pub(crate) fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
+        check_machine();
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let prefix = format!("mstt{}x{number}", std::process::id());
         let mut lab = Self { prefix, namespaces: Vec::new() };

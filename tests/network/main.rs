@@ -1,6 +1,6 @@
 //! The network room against a real kernel: three machines and their containers, each a network
 //! namespace of its own, so nothing of this machine's network is touched. Needs root, `ip`, `nft`
-//! and `iptables`; with `MUSTER_SKIP_CLUSTER=1` the tests say that they are skipped instead.
+//! and `iptables`.
 //!
 //! ```text
 //!            client 10.99.0.9

@@ -6,8 +6,7 @@ use muster::model::Overlay;
 use muster::network::{NetworkError, preflight};
 
 use crate::lab::{
-    A1, A2, B1, Lab, PORT, SERVICE, intent_a, intent_b, is_wanted, next_hop, publish, serve,
-    wait_until,
+    A1, A2, B1, Lab, PORT, SERVICE, intent_a, intent_b, next_hop, publish, serve, wait_until,
 };
 
 /// Two seconds are promised; a busy machine gets some more.
@@ -15,9 +14,6 @@ const MENDED_IN: Duration = Duration::from_secs(4);
 
 #[test]
 fn what_another_program_takes_away_is_put_back() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
@@ -61,9 +57,6 @@ fn what_another_program_takes_away_is_put_back() {
 
 #[test]
 fn what_is_right_is_not_written_again() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agent = lab.agent("a");
     let mut intent = intent_a();
@@ -84,9 +77,6 @@ fn what_is_right_is_not_written_again() {
 
 #[test]
 fn a_host_that_is_gone_has_no_route_any_more() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agent = lab.agent("a");
     agent.want(&intent_a());
@@ -110,9 +100,6 @@ fn a_host_that_is_gone_has_no_route_any_more() {
 
 #[test]
 fn nothing_is_left_after_remove_all() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let state = || {
         let commands = [
@@ -147,9 +134,6 @@ fn without_tables(state: &str) -> String {
 
 #[test]
 fn a_pool_that_overlaps_a_route_of_the_machine_is_refused() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let pool = "10.208.0.0/12".parse().unwrap();
     let ask = || lab.inside("a", || preflight(pool, Overlay::Direct));
@@ -186,9 +170,6 @@ fn found(lab: &Lab, covered: &[&str], check: &str) -> serde_json::Value {
 
 #[test]
 fn a_machine_without_nft_or_a_tun_device_is_told_what_to_do() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     assert_eq!(found(&lab, &[], "nftables")["verdict"], "ok");
     let nft = ["/usr/sbin/nft", "/usr/bin/nft"].into_iter().filter(|file| is_program(file));

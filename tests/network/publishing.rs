@@ -5,7 +5,7 @@ use muster::network::ports_taken;
 
 use crate::lab::{
     A1, A3, Agent, B1, CLIENT, HOST_A, HOST_A_6, HOST_B, Lab, RESOLVER_A, ask_on, intent_a,
-    intent_b, is_wanted, publish, wait_until,
+    intent_b, publish, wait_until,
 };
 
 const OUTSIDE: u16 = 8080;
@@ -24,9 +24,6 @@ fn agents(lab: &Lab, change: impl FnOnce(&mut NetworkIntent)) -> (Agent, Agent) 
 
 #[test]
 fn a_client_s_address_reaches_a_container_of_the_host_it_asked() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
     wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
@@ -42,9 +39,6 @@ fn a_client_s_address_reaches_a_container_of_the_host_it_asked() {
 
 #[test]
 fn a_published_port_reaches_a_container_of_another_host() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[B1]));
     wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
@@ -60,9 +54,6 @@ fn a_published_port_reaches_a_container_of_another_host() {
 
 #[test]
 fn udp_is_published_too() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let udp = (None, 5300, Protocol::Udp);
     let agents = agents(&lab, |intent| publish(intent, udp, &[A1]));
@@ -83,9 +74,6 @@ fn udp_is_published_too() {
 
 #[test]
 fn a_port_without_endpoints_is_refused_at_once() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
     wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
@@ -101,9 +89,6 @@ fn a_port_without_endpoints_is_refused_at_once() {
 
 #[test]
 fn a_port_on_one_address_is_on_no_other() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = agents(&lab, |intent| {
         publish(intent, (Some(LOOPBACK), 8081, Protocol::Tcp), &[A1]);
@@ -129,9 +114,6 @@ fn a_port_on_one_address_is_on_no_other() {
 
 #[test]
 fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let asked = PublishedPort {
         host_ip: None,
@@ -169,9 +151,6 @@ fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
 
 #[test]
 fn a_port_is_published_over_ipv6_as_well_and_on_exactly_the_address_it_names() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (udp, sixth) = (Protocol::Udp, "::1");
     let agents = agents(&lab, |intent| {
@@ -239,9 +218,6 @@ fn ipv6_follows_the_endpoints(lab: &Lab, agent: &Agent) {
 
 #[test]
 fn a_port_that_is_taken_over_ipv6_alone_is_found_and_ipv4_goes_on() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let asked = |host_ip: Option<&str>| PublishedPort {
         host_ip: host_ip.map(|text| text.parse().unwrap()),
@@ -267,9 +243,6 @@ fn a_port_that_is_taken_over_ipv6_alone_is_found_and_ipv4_goes_on() {
 
 #[test]
 fn a_host_without_ipv6_publishes_over_ipv4() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     lab.exec("a", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1");
     let _agents = agents(&lab, |intent| {
@@ -284,9 +257,6 @@ fn a_host_without_ipv6_publishes_over_ipv4() {
 /// Whether containers can speak it or not, the kernel takes the rules, and they harm no other port.
 #[test]
 fn rules_for_sctp_are_taken_beside_the_others() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, |intent| {
         publish(intent, TCP, &[A1]);

@@ -4,9 +4,7 @@ use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::thread;
 
-use crate::lab::{
-    A2, Agent, B1, Lab, PORT, SERVICE, intent_a, intent_b, is_wanted, serve, wait_until,
-};
+use crate::lab::{A2, Agent, B1, Lab, PORT, SERVICE, intent_a, intent_b, serve, wait_until};
 
 /// Nothing listens here but what a test starts.
 const OTHER_PORT: u16 = 81;
@@ -33,9 +31,6 @@ fn want(lab: &Lab, agent: &Agent, endpoints: &[(&str, &str)]) {
 
 #[test]
 fn a_refused_connection_gets_another_replica_once_the_first_has_left() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (agent, _other) = agents(&lab);
     let _there = lab.inside("a2", || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
@@ -58,9 +53,6 @@ fn a_refused_connection_gets_another_replica_once_the_first_has_left() {
 
 #[test]
 fn a_refusal_reaches_the_client() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (agent, _other) = agents(&lab);
     want(&lab, &agent, &[("b1", B1)]);

@@ -8,8 +8,7 @@ use muster::model::Protocol;
 use muster::network::{Probed, handed_out, probe};
 
 use crate::lab::{
-    A2, B1, HOST_A, Lab, PORT, RESOLVER_A, SERVICE, intent_a, intent_b, is_wanted, publish, serve,
-    wait_until,
+    A2, B1, HOST_A, Lab, PORT, RESOLVER_A, SERVICE, intent_a, intent_b, publish, serve, wait_until,
 };
 
 /// The pool address of host B.
@@ -32,9 +31,6 @@ fn more(lab: &Lab, before: &BTreeMap<(String, String), u64>, asked: &str) -> u64
 
 #[test]
 fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
@@ -107,9 +103,6 @@ fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
 
 #[test]
 fn counting_begins_anew_when_another_program_takes_the_table_away() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agent = lab.agent("a");
     let mut intent = intent_a();
@@ -153,9 +146,6 @@ fn parsed(address: &str) -> Ipv4Addr {
 
 #[test]
 fn a_way_is_known_by_its_answers_and_its_narrowest_place() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
     a.want(&intent_a());

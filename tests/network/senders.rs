@@ -2,7 +2,7 @@
 
 use crate::lab::{
     A1, A3, AB_0, AB_1, Agent, B1, B2, B3, Lab, PORT, RESOLVER_A, SERVICE, intent_a, intent_b,
-    is_wanted, serve, wait_until,
+    serve, wait_until,
 };
 
 /// An address that a file gives to the service on the second network.
@@ -29,9 +29,6 @@ fn want(agents: &(Agent, Agent), endpoint: &str) {
 
 #[test]
 fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() {
-    if !is_wanted() {
-        return;
-    }
     let mut lab = Lab::new();
     lab.add_joined();
     // The strict form of the kernel's check, as Red Hat's distributions have it.
@@ -72,9 +69,6 @@ fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() 
 
 #[test]
 fn a_container_that_has_just_started_waits_until_its_host_knows_its_networks() {
-    if !is_wanted() {
-        return;
-    }
     let mut lab = Lab::new();
     lab.add_joined();
     let agents = (lab.agent("a"), lab.agent("b"));
@@ -103,9 +97,6 @@ fn a_container_that_has_just_started_waits_until_its_host_knows_its_networks() {
 
 #[test]
 fn only_our_own_bridges_have_their_frames_pass_the_rules() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     lab.ip("a", "link add virbr0 type bridge");
     // Without an intent it does nothing but that.

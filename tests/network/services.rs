@@ -8,7 +8,7 @@ use muster::model::Protocol;
 
 use crate::lab::{
     A1, A2, A3, AT_ONCE, Agent, B1, B2, CLIENT, HOST_A, HOST_B, Lab, PORT, RESOLVER_A, SERVICE,
-    ask_on, intent_a, intent_b, is_wanted, publish, serve, wait_until,
+    ask_on, intent_a, intent_b, publish, serve, wait_until,
 };
 
 /// Both hosts' agents, with these endpoints behind the service on both.
@@ -28,9 +28,6 @@ fn want((a, b): &(Agent, Agent), endpoints: &[&str]) {
 
 #[test]
 fn a_service_spreads_over_all_ready_endpoints_and_no_other() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, &[A2, B1]);
     for (from, sees) in [("a1", A1), ("a", RESOLVER_A)] {
@@ -57,9 +54,6 @@ const FIXED: &str = "172.28.5.5";
 
 #[test]
 fn a_service_answers_at_the_address_of_a_file_on_its_network_alone() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = (lab.agent("a"), lab.agent("b"));
     let want = |endpoints: &[&str]| {
@@ -97,9 +91,6 @@ fn a_service_answers_at_the_address_of_a_file_on_its_network_alone() {
 
 #[test]
 fn a_client_stays_with_one_endpoint_where_that_is_asked_for() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = (lab.agent("a"), lab.agent("b"));
     let want = |endpoints: &[&str]| {
@@ -133,9 +124,6 @@ fn a_client_stays_with_one_endpoint_where_that_is_asked_for() {
 
 #[test]
 fn a_service_with_no_endpoint_refuses_at_once() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = agents(&lab, &[A2]);
     wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
@@ -156,9 +144,6 @@ fn a_service_with_no_endpoint_refuses_at_once() {
 /// As while one table takes the place of another: the kernel has the old one no more, and not yet the new.
 #[test]
 fn what_no_rule_translates_is_dropped_while_there_is_an_endpoint_so_that_it_comes_again() {
-    if !is_wanted() {
-        return;
-    }
     const PUBLISHED: u16 = 8080;
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
@@ -207,9 +192,6 @@ fn what_no_rule_translates_is_dropped_while_there_is_an_endpoint_so_that_it_come
 /// As after a replacement of the table, until the kernel has filled its sets.
 #[test]
 fn a_connection_is_dropped_while_it_is_unknown_who_shares_a_network() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let (a, b) = agents(&lab, &[]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
@@ -227,9 +209,6 @@ fn a_connection_is_dropped_while_it_is_unknown_who_shares_a_network() {
 
 #[test]
 fn a_container_reaches_itself_through_its_service() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, &[A1]);
     wait_until("it answers itself", || lab.ask("a1", SERVICE, PORT).is_ok());
@@ -239,9 +218,6 @@ fn a_container_reaches_itself_through_its_service() {
 
 #[test]
 fn containers_of_different_hosts_see_each_other_s_addresses() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, &[]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
@@ -253,9 +229,6 @@ fn containers_of_different_hosts_see_each_other_s_addresses() {
 
 #[test]
 fn containers_that_share_no_network_do_not_reach_each_other() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = agents(&lab, &[B1]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
@@ -277,9 +250,6 @@ fn containers_that_share_no_network_do_not_reach_each_other() {
 
 #[test]
 fn bridges_of_one_host_stay_apart_and_containers_have_a_way_out() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let _agents = agents(&lab, &[]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
@@ -301,9 +271,6 @@ fn bridges_of_one_host_stay_apart_and_containers_have_a_way_out() {
 
 #[test]
 fn standing_connections_survive_changes_and_udp_moves_to_who_is_left() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = agents(&lab, &[A2]);
     wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
@@ -326,9 +293,6 @@ fn standing_connections_survive_changes_and_udp_moves_to_who_is_left() {
 /// takes the same way.
 #[test]
 fn a_connection_from_the_port_of_one_that_was_reset_goes_to_who_is_left() {
-    if !is_wanted() {
-        return;
-    }
     const FROM: u16 = 50_123;
     const OTHER_PORT: u16 = 81;
     let lab = Lab::new();
@@ -355,9 +319,6 @@ fn a_connection_from_the_port_of_one_that_was_reset_goes_to_who_is_left() {
 
 #[test]
 fn an_agent_that_stops_leaves_the_network_as_it_is() {
-    if !is_wanted() {
-        return;
-    }
     let lab = Lab::new();
     let agents = agents(&lab, &[B1]);
     wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());

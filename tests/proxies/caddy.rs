@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::backends::Backends;
 use crate::http::Request;
-use crate::process::{Process, free_addresses, skip};
+use crate::process::{Process, free_addresses};
 use crate::{Labels, Listeners, Peer, caddy_labels};
 
 pub(crate) struct Caddy {
@@ -23,11 +23,9 @@ pub(crate) struct Caddy {
 struct Block(BTreeMap<(u32, Vec<String>), Block>);
 
 impl Caddy {
-    pub(crate) fn start() -> Option<Self> {
-        if Command::new("caddy").arg("version").output().is_err() {
-            skip("Caddy", "run `make setup`");
-            return None;
-        }
+    pub(crate) fn start() -> Self {
+        let version = Command::new("caddy").arg("version").output();
+        assert!(version.is_ok(), "`caddy` is missing; run `make setup`");
         let (home, [admin]) = (tempfile::tempdir().unwrap(), free_addresses(2));
         let file = home.path().join("Caddyfile");
         std::fs::write(&file, format!("{{\nadmin {admin}\n}}\n")).unwrap();
@@ -38,7 +36,7 @@ impl Caddy {
         }
         let mut process = Process::start(&mut command);
         process.wait_until("Caddy listened", || std::net::TcpStream::connect(admin).is_ok());
-        Some(Self { admin, _process: process, _home: home })
+        Self { admin, _process: process, _home: home }
     }
 }
 

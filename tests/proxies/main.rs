@@ -12,6 +12,8 @@ mod http;
 mod ingress;
 mod process;
 mod requests;
+#[path = "../support/skip.rs"]
+mod skip;
 mod traefik;
 mod traefik_labels;
 
@@ -134,7 +136,5 @@ fn traefik_labels_behave_as_in_traefik() {
 
 #[test]
 fn caddy_labels_behave_as_in_caddy() {
-    if let Some(caddy) = caddy::Caddy::start() {
-        compare("Caddy", caddy);
-    }
+    compare("Caddy", caddy::Caddy::start());
 }

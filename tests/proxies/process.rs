@@ -53,9 +53,3 @@ pub(crate) fn free_addresses<const N: usize>(network: u8) -> [SocketAddr; N] {
 pub(crate) fn say(line: &str) {
     _ = writeln!(std::io::stderr(), "{line}");
 }
-
-/// Reports that a program is missing. In CI, that is a failure.
-pub(crate) fn skip(program: &str, remedy: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{program} is missing: {remedy}");
-    say(&format!("skipped: the comparison with {program}, which is missing: {remedy}"));
-}

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use crate::backends::Backends;
 use crate::http::{Request, respond, serve, target};
-use crate::process::{Process, free_addresses, listen, skip};
+use crate::process::{Process, free_addresses, listen};
+use crate::skip::skip;
 use crate::{Labels, Listeners, Peer, traefik_labels};
 
 const PACKAGE: &str = "traefik=3.7.1";
@@ -33,11 +34,11 @@ struct Docker {
 
 impl Traefik {
     pub(crate) fn start() -> Option<Self> {
-        let fetch = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/fetch.sh");
+        let fetch = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/fetch.sh");
         let folder =
             String::from_utf8(Command::new(fetch).arg(PACKAGE).output().unwrap().stdout).unwrap();
         if folder.is_empty() {
-            skip("Traefik", "install micromamba, which fetches it from conda-forge");
+            skip("Traefik is missing; install micromamba, which fetches it");
             return None;
         }
         let (docker, (listener, api)) = (Arc::<Mutex<Docker>>::default(), listen());

@@ -27,12 +27,12 @@ if ! cmp -s "$REQUIREMENTS" "$TOOLS/requirements.txt"; then
 fi
 
 export MUSTER_LAB_NAME=${MUSTER_LAB_NAME:-schemathesis}
-tests/cluster/lab.sh down
-trap 'tests/cluster/lab.sh down' EXIT
-tests/cluster/lab.sh up 1
+tests/lab/lab.sh down
+trap 'tests/lab/lab.sh down' EXIT
+tests/lab/lab.sh up 1
 # It leads to the lab's switch and no further, but nothing here needs it.
-tests/cluster/lab.sh exec h1 ip route delete default
-tests/cluster/images.sh load h1 busybox:1
-tests/cluster/lab.sh exec h1 env "MUSTER=${MUSTER:-$PWD/target/debug/muster}" \
+tests/lab/lab.sh exec h1 ip route delete default
+tests/lab/images.sh load h1 busybox:1
+tests/lab/lab.sh exec h1 env "MUSTER=${MUSTER:-$PWD/target/debug/muster}" \
   unshare --mount bash -euc "$(declare -f confine); confine; exec \"\$@\"" bash \
   "$TOOLS/bin/python" -B -m tests.schemathesis "$@"

@@ -23,7 +23,7 @@ use crate::model::{
 };
 use pebble::{Checks, Pebble, serve_names};
 
-#[path = "../../../tests/cluster/pebble.rs"]
+#[path = "../../../tests/cluster/support/pebble.rs"]
 mod pebble;
 
 const HOST: &str = "photos.example.org";

@@ -326,7 +326,6 @@ mod tests {
 
     /// Runs itself again in a separate mount namespace, where the folder is initially on disk.
     #[test]
-    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     fn row_55_secrets_are_in_memory_where_run_is_on_a_disk() {
         const ROOT: &str = "MUSTER_SECRET_ROOT";
         if let Some(root) = std::env::var_os(ROOT) {
@@ -345,12 +344,8 @@ mod tests {
             assert!(words.iter().all(|word| line.contains(word)), "{line}");
             return;
         }
-        if std::env::var_os("MUSTER_SKIP_CLUSTER").is_some_and(|value| value == "1") {
-            eprintln!("skipped: secrets in memory (MUSTER_SKIP_CLUSTER=1)");
-            return;
-        }
         let root = rustix::process::geteuid().is_root();
-        assert!(root, "only root can mount; MUSTER_SKIP_CLUSTER=1 skips this");
+        assert!(root, "only root can mount");
         let (_, module) = module_path!().split_once("::").unwrap();
         let test = format!("{module}::row_55_secrets_are_in_memory_where_run_is_on_a_disk");
         // The machine's temporary folder may be in memory itself.

@@ -232,18 +232,13 @@ fn a_file_of_which_the_end_is_missing_is_used_and_mended() {
 
 /// Runs itself again in a separate mount namespace with a file system of 24 MiB.
 #[test]
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 fn row_20_a_disk_that_was_full_is_written_again_once_there_is_room() {
     const SMALL_DISK: &str = "MUSTER_SMALL_DISK";
     if let Some(disk) = std::env::var_os(SMALL_DISK) {
         return fill(&PathBuf::from(disk));
     }
-    if std::env::var_os("MUSTER_SKIP_CLUSTER").is_some_and(|value| value == "1") {
-        eprintln!("skipped: a full disk (MUSTER_SKIP_CLUSTER=1)");
-        return;
-    }
     let root = rustix::process::geteuid().is_root();
-    assert!(root, "only root can mount a small disk; MUSTER_SKIP_CLUSTER=1 skips this");
+    assert!(root, "only root can mount a small disk");
     let dir = tempfile::tempdir().unwrap();
     let (_, module) = module_path!().split_once("::").unwrap();
     let test = format!("{module}::row_20_a_disk_that_was_full_is_written_again_once_there_is_room");

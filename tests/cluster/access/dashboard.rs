@@ -1,0 +1,43 @@
+//! The dashboard in a real browser. Runs the tests of `tests/dashboard/`.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::support::{Cluster, MUSTER};
+
+/// Has Playwright and axe-core. Created by `setup.sh`.
+const PYTHON: &str = "target/dashboard-tools/bin/python";
+
+/// Ends the tests if the browser hangs.
+const SECONDS_MAX: &str = "900";
+
+#[test]
+fn people_use_the_dashboard_in_a_browser() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    unittest(&["tests.dashboard.test_cluster"], &[("MUSTER_LAB_NAME", cluster.name())]);
+}
+
+#[test]
+fn the_page_shows_every_view_and_state_of_a_fake_agent() {
+    unittest(&["tests.dashboard.test_page", "tests.dashboard.test_files"], &[]);
+}
+
+fn unittest(modules: &[&str], variables: &[(&str, &str)]) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    assert!(root.join(PYTHON).exists(), "`{PYTHON}` is missing; run `make setup`");
+    // Only what the lab's other commands get: a proxy or a context of whoever runs the tests must not apply.
+    let kept = ["PATH", "HOME", "TMPDIR", "MUSTER_LAB_DIR", "MUSTER_SCREENSHOTS"];
+    let output = Command::new("timeout")
+        .args(["--kill-after=5", SECONDS_MAX, PYTHON])
+        .args(["-B", "-m", "unittest", "-v"])
+        .args(modules)
+        .current_dir(root)
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| kept.iter().any(|kept| name == kept)))
+        .env("MUSTER", MUSTER)
+        .envs(variables.iter().copied())
+        .output()
+        .expect("`timeout` is installed");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}

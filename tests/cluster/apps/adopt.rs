@@ -1,0 +1,157 @@
+//! A project of the real Docker Compose becomes an app: its data stays, and only one container of a service runs.
+
+use std::path::PathBuf;
+
+use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, fetch, wait_for};
+
+const COMPOSE: &str = "docker-compose=5.5.1";
+
+/// The database has a volume without a name.
+const FILE: &str = "services:
+  web:
+    image: busybox:1
+    command: [httpd, -f, -p, '80', -h, /etc]
+    stop_signal: SIGKILL
+    restart: always
+    ports: ['8097:80']
+    depends_on: [cache, db]
+  cache:
+    image: redis:7
+    command: [--appendonly, 'yes']
+    restart: unless-stopped
+    volumes: ['cache:/data', 'spare:/spare']
+  db:
+    image: postgres:15
+    restart: always
+    environment: { POSTGRES_HOST_AUTH_METHOD: trust }
+volumes: { cache: {}, spare: {} }
+";
+
+/// A host on which Docker Compose runs the project `shop`.
+struct Shop {
+    cluster: Cluster,
+    compose: String,
+    folder: PathBuf,
+}
+
+impl Shop {
+    /// Returns `None` if the tests on real hosts are skipped.
+    fn open(n_hosts: usize) -> Option<Self> {
+        let compose = fetch(COMPOSE)?;
+        let cluster = Cluster::form(n_hosts);
+        cluster.load("h1", &["busybox:1", "postgres:15"]);
+        cluster.load_everywhere(&["redis:7"]);
+        let folder = cluster.compose("shop", FILE);
+        let shop = Self { cluster, compose, folder };
+        shop.compose("up -d").success();
+        // While the image creates the database, it starts and stops the server once.
+        let create = "CREATE TABLE IF NOT EXISTS log AS SELECT generate_series(1, 1000) AS i";
+        wait_for("the database answers", LATER, || shop.sql("shop-db-1", create).code == 0);
+        shop.docker("exec shop-cache-1 redis-cli set visits 17").success();
+        Some(shop)
+    }
+
+    fn docker(&self, words: &str) -> Ended {
+        self.cluster.shell("h1", &self.folder, &format!("docker {words}"))
+    }
+
+    fn compose(&self, words: &str) -> Ended {
+        self.cluster.shell("h1", &self.folder, &format!("{} {words}", self.compose))
+    }
+
+    fn muster(&self, words: &str) -> Ended {
+        self.cluster.shell("h1", &self.folder, &format!("MUSTER {words}"))
+    }
+
+    fn sql(&self, container: &str, text: &str) -> Ended {
+        self.docker(&format!("exec {container} psql -AtqU postgres -c '{text}'"))
+    }
+
+    /// Returns the number of rows in the log; 0 without a log, and `None` if the database does not answer.
+    fn rows(&self, container: &str) -> Option<usize> {
+        let ended = self.sql(container, "SELECT count(*) FROM log");
+        let is_new = ended.stderr.contains("does not exist");
+        if is_new { Some(0) } else { ended.stdout.trim().parse().ok() }
+    }
+
+    /// Returns the names of the running containers, in groups: those of Docker Compose, and those of muster.
+    fn running(&self) -> [Vec<String>; 2] {
+        // Both have the same names.
+        ["com.docker.compose.project", "muster.app"].map(|label| {
+            let command = format!("ps --format '{{{{.Names}}}}' --filter label={label}=shop");
+            self.docker(&command).success().lines().map(str::to_owned).collect()
+        })
+    }
+
+    /// Checks that muster runs the project with its data, and nobody else does.
+    fn expect_new(&self) {
+        let [old, new] = self.running();
+        assert!(old.is_empty() && new.len() == 3, "{old:?} {new:?}");
+        let [db, cache] = ["db", "cache"].map(|service| {
+            let mut containers = self.cluster.containers("h1", service);
+            containers.pop().expect("it runs")
+        });
+        wait_for("all rows are there", SOON, || self.rows(&db) == Some(1000));
+        let visits = self.docker(&format!("exec {cache} redis-cli get visits")).success();
+        assert_eq!(visits, "17");
+        wait_for("the page answers", SOON, || self.serves());
+    }
+
+    fn serves(&self) -> bool {
+        let url = format!("http://{}:8097/hostname", self.cluster.address("h1"));
+        self.cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).code == 0
+    }
+}
+
+#[test]
+fn a_project_is_taken_over_with_its_data_or_runs_on_as_before() {
+    let Some(shop) = Shop::open(2) else { return };
+    let before = shop.docker("ps -q --no-trunc").success();
+    let broken = FILE.replace("httpd, -f", "'false', -f");
+    std::fs::write(shop.folder.join("compose.yaml"), broken).expect("the folder is ours");
+    let failed = shop.muster("adopt -y");
+    assert_eq!(failed.code, 1, "{failed:?}");
+    assert!(failed.stderr.contains("its old containers run again"), "{failed:?}");
+    assert_eq!(shop.docker("ps -q --no-trunc").success(), before, "the same containers run");
+    wait_for("all rows are there", SOON, || shop.rows("shop-db-1") == Some(1000));
+    let policies = "inspect -f '{{.HostConfig.RestartPolicy.Name}}' shop-web-1 shop-cache-1";
+    assert_eq!(shop.docker(policies).success(), "always\nunless-stopped");
+    wait_for("the page answers", SOON, || shop.serves());
+
+    std::fs::write(shop.folder.join("compose.yaml"), FILE).expect("the folder is ours");
+    shop.muster("adopt -y").success();
+    shop.expect_new();
+    let plan = shop.muster("plan");
+    assert_eq!(plan.code, 0, "the app is as the file says: {plan:?}");
+    let again = shop.compose("up -d");
+    assert!(again.code != 0, "the old containers cannot start by mistake: {again:?}");
+    shop.expect_new();
+    shop.muster("adopt --clean").success();
+    assert_eq!(shop.docker("ps -aq --filter name=before-muster").success(), "");
+    shop.expect_new();
+    // Both volumes move together, and Docker Compose created the old copies.
+    shop.muster("volume mv shop_cache h2").success();
+    shop.muster("volume rm -y --host h1 shop_spare").success();
+    assert!(!shop.docker("volume ls -q").success().contains("shop_spare"));
+    shop.muster("volume mv --replace shop_cache h1").success();
+    shop.expect_new();
+    shop.muster("down").success();
+    shop.compose("up -d").success();
+    wait_for("Docker Compose runs it again", SOON, || shop.serves());
+    assert_eq!(shop.docker("exec shop-cache-1 redis-cli get visits").success(), "17");
+}
+
+#[test]
+fn after_a_power_cut_in_between_only_the_new_containers_run() {
+    let Some(shop) = Shop::open(1) else { return };
+    shop.cluster.spawn_in("h1", "adopt", &shop.folder, &[MUSTER, "adopt", "-y"]);
+    wait_for("the first old container stops", LATER, || shop.running()[0].len() < 3);
+    shop.cluster.control(&["kill", "h1"]);
+    shop.cluster.control(&["boot", "h1"]);
+    shop.cluster.start_agent("h1");
+    wait_for("the old containers are put aside", LATER, || {
+        let names = shop.docker("ps -a --format '{{.Names}}'").success();
+        names.lines().filter(|name| name.ends_with(".before-muster")).count() == 3
+    });
+    shop.expect_new();
+}

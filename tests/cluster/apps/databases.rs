@@ -1,0 +1,164 @@
+//! Databases whose replicas form a cluster of their own: each has a number, a name and a volume.
+
+use std::collections::BTreeMap;
+
+use crate::support::{Cluster, Ended, HOSTS, LATER, SOON, example, wait_for};
+
+pub(crate) const APP: &str = "etcd-cluster";
+pub(crate) const IMAGE: &str = "quay.io/coreos/etcd:v3.5.21";
+
+/// Each replica writes its number into its own volume.
+const NOTES: &str = "services:
+  notes:
+    image: busybox:1
+    hostname: notes-{{.Task.Slot}}
+    environment: { NUMBER: 'no. {{.Task.Slot}} on {{.Node.Hostname}}' }
+    command: sh -c 'echo $$NUMBER $$(hostname) >>/data/starts; exec sleep 100000'
+    volumes: ['data:/data']
+    deploy: { replicas: 2 }
+    stop_signal: SIGKILL
+volumes:
+  data: { name: 'notes-{{.Task.Slot}}' }
+";
+
+/// The host and container of each replica, by its number.
+pub(crate) type Members = BTreeMap<u32, (String, String)>;
+
+/// Waits until so many replicas are ready.
+#[track_caller]
+pub(crate) fn members(cluster: &Cluster, app: &str, count: usize) -> Members {
+    let mut members = Members::new();
+    wait_for(&format!("{count} replicas of `{app}` are ready"), LATER, || {
+        let replicas = cluster.ps("h1", app).map(|app| app.replicas).unwrap_or_default();
+        let ready = replicas.into_iter().filter_map(|one| {
+            let container = one.past.id.filter(|_| one.ready)?;
+            Some((one.replica.index, (one.host, container)))
+        });
+        members = ready.collect();
+        members.len() == count
+    });
+    members
+}
+
+fn etcdctl(cluster: &Cluster, (host, container): &(String, String), arguments: &[&str]) -> Ended {
+    let exec = ["docker", "exec", container.as_str(), "etcdctl"];
+    cluster.exec(host, &[&exec, arguments].concat())
+}
+
+/// Waits until a member has a value, without asking the others.
+#[track_caller]
+pub(crate) fn await_value(cluster: &Cluster, member: &(String, String), key: &str, value: &str) {
+    let get = ["get", "--consistency=s", "--print-value-only", key];
+    wait_for(&format!("{member:?} has `{key}`"), LATER, || {
+        etcdctl(cluster, member, &get).stdout.trim() == value
+    });
+}
+
+/// Writes as soon as the members have a leader.
+#[track_caller]
+pub(crate) fn write(cluster: &Cluster, member: &(String, String), key: &str, value: &str) {
+    wait_for(&format!("{member:?} accepts `{key}`"), LATER, || {
+        etcdctl(cluster, member, &["put", key, value]).stdout.trim() == "OK"
+    });
+}
+
+/// Where the volume of each member is.
+fn volumes(cluster: &Cluster) -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    for host in HOSTS {
+        let names = cluster.docker(host, &["volume", "ls", "-q", "--filter", "name=etcd-data-"]);
+        for name in names.lines() {
+            assert_eq!(
+                found.insert(name.to_owned(), host.to_owned()),
+                None,
+                "`{name}` is there once"
+            );
+        }
+    }
+    found
+}
+
+#[test]
+fn members_of_a_database_find_one_another_and_survive_a_host() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&[IMAGE]);
+    cluster.muster_in("h1", &example(APP), &["up"]).success();
+    let first = members(&cluster, APP, 3);
+    assert_eq!(cluster.spread(&HOSTS, "etcd").len(), 3, "{first:?}");
+    let places = volumes(&cluster);
+    for (index, (host, _)) in &first {
+        assert_eq!(places.get(&format!("etcd-data-{index}")), Some(host), "{places:?}");
+    }
+    write(&cluster, &first[&1], "colour", "blue");
+    first.values().for_each(|member| await_value(&cluster, member, "colour", "blue"));
+
+    // A new agent finds everything as it should be.
+    cluster.control(&["stop", "h1", "agent", "KILL"]);
+    cluster.start_agent("h1");
+    cluster.await_alive("h1", 3);
+    cluster.await_settled("h1", APP);
+    assert_eq!(members(&cluster, APP, 3), first, "nothing was replaced");
+
+    let (lost, (dead, _)) = first.iter().find(|(_, (host, _))| host == "h3").expect("one is there");
+    cluster.control(&["kill", dead]);
+    let left: Vec<_> = first.iter().filter(|(index, _)| *index != lost).collect();
+    write(&cluster, left[0].1, "colour", "green");
+    left.iter().for_each(|(_, member)| await_value(&cluster, member, "colour", "green"));
+    let expected = format!("`etcd-data-{lost}` is on `h3`, which does not respond");
+    wait_for("it is said what the replica waits for", LATER, || {
+        let replicas = cluster.ps("h1", APP).map(|app| app.replicas).unwrap_or_default();
+        replicas.iter().any(|one| one.reason.as_ref() == Some(&expected))
+    });
+    assert_eq!(cluster.spread(&["h1", "h2"], "etcd").values().sum::<usize>(), 2);
+
+    cluster.control(&["boot", dead]);
+    cluster.start_agent(dead);
+    cluster.await_settled("h1", APP);
+    let back = members(&cluster, APP, 3);
+    back.values().for_each(|member| await_value(&cluster, member, "colour", "green"));
+
+    let file = std::fs::read_to_string(example(APP).join("compose.yaml")).expect("it is there");
+    let changed =
+        file.replace("ETCD_DATA_DIR", "ETCD_AUTO_COMPACTION_RETENTION: 1h\n      ETCD_DATA_DIR");
+    let folder = cluster.compose(APP, &changed);
+    cluster.muster_in("h2", &folder, &["up", "--wait"]).success();
+    let updated = members(&cluster, APP, 3);
+    for (index, member) in &updated {
+        assert_ne!(member.1, back[index].1, "replica {index} was replaced");
+        await_value(&cluster, member, "colour", "green");
+    }
+    write(&cluster, &updated[&2], "colour", "red");
+    assert_eq!(volumes(&cluster), places, "each has its volume");
+
+    cluster.muster("h1", &["down", "-v", "-p", APP]).success();
+    wait_for("the volumes are gone", SOON, || volumes(&cluster).is_empty());
+}
+
+#[test]
+fn a_volume_of_one_replica_moves_with_it_alone() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("notes", NOTES);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let before = members(&cluster, "notes", 2);
+    let (stays, from) = (&before[&1].0, &before[&2].0);
+    let to = HOSTS.into_iter().find(|host| host != stays && host != from).expect("there are three");
+    let moved = cluster.muster_in("h1", &folder, &["volume", "mv", "notes-2", to]);
+    moved.success();
+    let after = members(&cluster, "notes", 2);
+    assert_eq!(after[&1], before[&1], "the other replica runs on");
+    assert_eq!(after[&2].0, to);
+    let starts = cluster.docker(to, &["exec", &after[&2].1, "cat", "/data/starts"]);
+    let expected = [from, to].map(|host| format!("no. 2 on {host} notes-2"));
+    assert!(starts.lines().eq(expected), "{starts}");
+
+    // A replica that comes again has its volume, which nobody deletes meanwhile.
+    cluster.muster_in("h1", &folder, &["scale", "notes=1"]).success();
+    let pruned = cluster.muster("h1", &["volume", "prune", "--yes"]);
+    assert!(!pruned.stdout.contains(&format!("{to}: notes-2")), "{pruned:?}");
+    cluster.muster_in("h1", &folder, &["scale", "notes=2"]).success();
+    let again = members(&cluster, "notes", 2);
+    assert_eq!(again[&2].0, to);
+    let starts = cluster.docker(to, &["exec", &again[&2].1, "cat", "/data/starts"]);
+    assert_eq!(starts.lines().count(), 3, "{starts}");
+}

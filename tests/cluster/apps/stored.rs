@@ -1,0 +1,63 @@
+//! A secret and a large config that the cluster stores, and their rotation.
+
+use std::path::Path;
+
+use crate::support::{Cluster, SOON, wait_for};
+
+const FILE: &str = r#"services:
+  page:
+    image: python:3.11-slim
+    command: ["python3", "-u", "-m", "http.server", "-d", "/served", "80"]
+    stop_signal: SIGKILL
+    ports: ["8089:80"]
+    secrets: [{ source: key, target: /served/index.html }]
+    configs: [{ source: site, target: /served/site }]
+    deploy: { replicas: 2 }
+secrets:
+  key: { external: true, name: shared_key }
+configs:
+  site: { external: true }
+"#;
+const HOSTS: [&str; 2] = ["h1", "h2"];
+/// Size of the config in bytes; several Rows.
+const SIZE: usize = 900 * 1024;
+
+fn run(cluster: &Cluster, host: &str, folder: &Path, line: &str) -> String {
+    let ended = cluster.shell(host, folder, line);
+    assert_eq!(ended.code, 0, "{line}: {ended:?}");
+    ended.stderr
+}
+
+/// Both hosts serve the secret.
+fn expect_page(cluster: &Cluster, text: &str) {
+    wait_for(&format!("both hosts serve `{text}`"), SOON, || {
+        HOSTS.iter().all(|host| cluster.page(host, 8089).as_deref() == Some(text))
+    });
+}
+
+#[test]
+fn a_secret_of_the_cluster_reaches_containers_and_is_rotated() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let folder = cluster.compose("vault", FILE);
+    std::fs::write(folder.join("site"), "x".repeat(SIZE)).expect("the folder is ours");
+    let refused = cluster.muster_in("h1", &folder, &["up"]);
+    assert_eq!(refused.code, 1, "{refused:?}");
+    assert!(refused.stderr.contains("muster secret create shared_key"), "{refused:?}");
+
+    run(&cluster, "h1", &folder, "printf first | MUSTER secret create shared_key");
+    run(&cluster, "h1", &folder, "MUSTER configs create site site");
+    let stored = || cluster.muster("h2", &["configs", "show", "site"]).stdout.len() == SIZE;
+    wait_for("the config on the other host", SOON, stored);
+    run(&cluster, "h2", &folder, "MUSTER up --wait");
+    expect_page(&cluster, "first");
+    let url = format!("http://{}:8089/site", cluster.address("h1"));
+    let site = cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).stdout;
+    assert_eq!(site.len(), SIZE);
+
+    let said = run(&cluster, "h1", &folder, "printf second | MUSTER secret rotate shared_key");
+    assert!(said.contains("app `vault` will be updated"), "{said}");
+    expect_page(&cluster, "second");
+    run(&cluster, "h1", &folder, "MUSTER rollback -p vault");
+    expect_page(&cluster, "first");
+}

@@ -1,0 +1,41 @@
+//! Hosts and engines that are away for a moment. What runs through it is left alone.
+
+use crate::support::{Cluster, HOSTS, LATER, started, wait_for};
+
+const SERVICES: [&str; 2] = ["everywhere", "spread"];
+
+/// One on each host, and some spread over all.
+const SPREAD: &str = "services:
+  everywhere:
+    image: busybox:1
+    command: sleep infinity
+    stop_signal: SIGKILL
+    deploy: { mode: global }
+  spread:
+    image: busybox:1
+    command: sleep infinity
+    stop_signal: SIGKILL
+    deploy: { replicas: 4 }
+";
+
+#[test]
+fn row_08_a_host_that_is_cut_off_for_seconds_restarts_nothing() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("spread", SPREAD);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let before = HOSTS.map(|host| started(&cluster, host, &SERVICES));
+    assert_eq!(before.iter().map(Vec::len).sum::<usize>(), 7, "{before:?}");
+
+    let count = |hosts: &[&str]| cluster.spread(hosts, "spread").values().sum::<usize>();
+    cluster.control(&["cut", "h3"]);
+    let took = wait_for("both sides replace what they cannot see", LATER, || {
+        count(&["h1", "h2"]) == 4 && count(&["h3"]) > 1
+    });
+    cluster.control(&["heal", "h3"]);
+    cluster.await_alive("h1", 3);
+    wait_for("the replacements are gone", LATER, || count(&HOSTS) == 4);
+    cluster.await_settled("h1", "spread");
+    println!("both sides had replacements {took:?} after the cut");
+    assert_eq!(HOSTS.map(|host| started(&cluster, host, &SERVICES)), before);
+}

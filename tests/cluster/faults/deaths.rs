@@ -1,0 +1,145 @@
+//! Hosts and agents that die. What runs elsewhere goes on, what was lost comes back, nothing runs
+//! twice in the end.
+
+use crate::support::{
+    Cluster, HOSTS, LATER, PAGE, PORT, SOON, Visitors, each_replica_runs_once, started, wait_for,
+};
+
+/// Of requests made in the second or two before a dead host is noticed, those that were under way
+/// to it or were sent to it fail; more than this share of all means that it was not left out.
+const FAILED_SHARE_MAX: f64 = 0.2;
+
+#[test]
+fn row_06_07_replicas_of_a_dead_host_come_back_elsewhere() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let before = cluster.spread(&HOSTS, "page");
+    assert_eq!(before.values().copied().collect::<Vec<_>>(), [2, 2, 2], "{before:?}");
+
+    let visitors = Visitors::come(&cluster, &["h2", "h3"], PORT);
+    cluster.control(&["kill", "h1"]);
+    let took = wait_for("six replicas run on two hosts", LATER, || {
+        cluster.spread(&["h2", "h3"], "page").values().sum::<usize>() == 6
+    });
+    cluster.await_settled("h2", "page");
+    let at_failover = visitors.visits();
+    cluster.await_alive("h2", 2);
+
+    cluster.control(&["boot", "h1"]);
+    cluster.start_agent("h1");
+    cluster.await_alive("h2", 3);
+    wait_for("no replica runs twice", LATER, || {
+        let spread = cluster.spread(&HOSTS, "page");
+        spread.values().sum::<usize>() == 6
+    });
+    cluster.await_settled("h1", "page");
+    each_replica_runs_once(&cluster);
+    wait_for("the host that came back serves", SOON, || cluster.page("h1", PORT).is_some());
+    let visits = visitors.leave();
+    println!("six replicas again after {took:?}; then {at_failover:?}, in the end {visits:?}");
+    let n_all = visits.served + visits.failed();
+    assert!(visits.failed() as f64 <= n_all as f64 * FAILED_SHARE_MAX, "{visits:?}");
+}
+
+#[test]
+fn row_03_replicas_that_end_with_docker_run_elsewhere_and_others_stay() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    // Containers of h2 run on without Docker, those of h3 do not.
+    let set = "sed -i 's/^{/{ \"live-restore\": true,/' /etc/docker/daemon.json";
+    assert_eq!(cluster.exec("h2", &["sh", "-c", set]).code, 0);
+    cluster.control(&["stop", "h2", "dockerd", "HUP"]);
+    wait_for("Docker has `live-restore`", SOON, || {
+        cluster.docker("h2", &["info", "-f", "{{.LiveRestoreEnabled}}"]) == "true"
+    });
+    let before = started(&cluster, "h2", &["page"]);
+
+    let visitors = Visitors::come(&cluster, &HOSTS, PORT);
+    cluster.control(&["stop", "h2", "dockerd"]);
+    cluster.control(&["stop", "h3", "dockerd"]);
+    let took = wait_for("the replicas of h3 run on h1", LATER, || {
+        cluster.containers("h1", "page").len() == 4
+    });
+    let during = visitors.leave();
+    println!("Docker stopped: its replicas ran elsewhere after {took:?}, {during:?}");
+    let n_all = during.served + during.failed();
+    assert!(during.failed() as f64 <= n_all as f64 * FAILED_SHARE_MAX, "{during:?}");
+
+    let visitors = Visitors::come(&cluster, &HOSTS, PORT);
+    visitors.await_served(100);
+    let after = visitors.leave();
+    assert_eq!(after.failed(), 0, "{after:?}");
+
+    for host in ["h2", "h3"] {
+        cluster.control(&["boot", host]);
+    }
+    wait_for("all hosts have Docker", SOON, || {
+        cluster.nodes("h1").iter().all(|node| !node.engine_version.is_empty())
+    });
+    wait_for("no replica runs twice", LATER, || {
+        cluster.spread(&HOSTS, "page").values().sum::<usize>() == 6
+    });
+    cluster.await_settled("h1", "page");
+    each_replica_runs_once(&cluster);
+    assert_eq!(started(&cluster, "h2", &["page"]), before);
+}
+
+#[test]
+fn the_last_of_three_hosts_still_takes_up() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    // The first host goes first: the one that made the cluster is not special.
+    cluster.control(&["kill", "h1"]);
+    cluster.await_alive("h3", 2);
+    cluster.control(&["kill", "h2"]);
+    cluster.await_alive("h3", 1);
+
+    std::fs::write(folder.join("compose.yaml"), PAGE.replace("replicas: 6", "replicas: 2"))
+        .expect("the folder is ours");
+    cluster.muster_in("h3", &folder, &["up"]).success();
+    wait_for("two replicas run on the last host", LATER, || {
+        cluster.containers("h3", "page").len() == 2
+    });
+    assert!(cluster.page("h3", PORT).is_some(), "the page answers");
+
+    for host in ["h1", "h2"] {
+        cluster.control(&["boot", host]);
+        cluster.start_agent(host);
+    }
+    cluster.await_alive("h1", 3);
+    wait_for("the hosts that were away follow", LATER, || {
+        cluster.spread(&HOSTS, "page").values().sum::<usize>() == 2
+    });
+    let detail = cluster.ps("h1", "page").expect("the app runs");
+    assert_eq!(detail.summary.wanted, 2, "{detail:?}");
+}
+
+#[test]
+fn row_01_a_killed_agent_restarts_no_container() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let started = |host: &&str| started(&cluster, host, &["page"]);
+    let before: Vec<Vec<String>> = HOSTS[..2].iter().map(started).collect();
+    assert_eq!(before.iter().map(Vec::len).sum::<usize>(), 6);
+
+    cluster.control(&["stop", "h1", "agent", "KILL"]);
+    cluster.start_agent("h1");
+    cluster.await_alive("h2", 2);
+    cluster.await_settled("h1", "page");
+    let after: Vec<Vec<String>> = HOSTS[..2].iter().map(started).collect();
+    assert_eq!(before, after);
+    let detail = cluster.ps("h2", "page").expect("the app runs");
+    assert!(detail.replicas.iter().all(|replica| replica.restarts == 0), "{detail:?}");
+
+    // Half the replicas are behind a tunnel, which ends with the agent; those here serve on.
+    cluster.control(&["stop", "h1", "agent", "KILL"]);
+    wait_for("twenty pages in a row", SOON, || (0..20).all(|_| cluster.page("h1", PORT).is_some()));
+}

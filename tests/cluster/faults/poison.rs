@@ -1,0 +1,76 @@
+//! State on disk that an agent cannot read: it starts and serves all the same.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use muster::config::StateKeyChoice;
+use muster::swarm::state_encryption;
+use muster::swarm::store::fake::FakeFiles;
+use muster::swarm::store::journal::{Batch, Journal};
+
+use crate::support::{Cluster, PAGE, PORT, SOON, wait_for};
+
+/// Tables of the store: Rows and revisions.
+const TABLES: [u8; 2] = [2, 3];
+
+/// Adds entries to the state of a host as a version that we know nothing of would write them.
+fn add_unreadable(cluster: &Cluster, host: &str) {
+    let (root, _) = cluster.docker_socket(host);
+    let (data, key) = (root.join("var/lib/muster"), root.join("etc/muster/state.key"));
+    let encryption = state_encryption(&data, &StateKeyChoice::File(key)).expect("its key is there");
+    assert!(encryption.is_on(), "the state of {host} is encrypted");
+    let state = data.join("state");
+    let mut contents = BTreeMap::new();
+    for entry in fs::read_dir(&state).expect("it has a state") {
+        let path = entry.expect("it can be read").path();
+        if path.extension().is_some_and(|ending| ending == "journal") {
+            let generation = path.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
+            let generation: u64 = generation.parse().expect("it is a number");
+            contents.insert(generation, fs::read(&path).expect("it can be read"));
+            fs::remove_file(&path).expect("it can be removed");
+        }
+    }
+    let files = FakeFiles::of(contents);
+    let (mut journal, is_damaged) = Journal::open(files.clone(), encryption).expect("the key fits");
+    assert!(!is_damaged, "the state of {host} is whole");
+    let mut batch = Batch::default();
+    for table in TABLES {
+        batch.put(table, "of a version to come", b"{\"app\":[1]}".to_vec());
+    }
+    journal.commit(&batch, true).expect("memory does not fail");
+    for (generation, bytes) in files.contents() {
+        fs::write(state.join(format!("{generation:010}.journal")), bytes).expect("there is room");
+    }
+}
+
+#[test]
+fn row_51_an_agent_serves_beside_state_that_it_cannot_read() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let before = cluster.containers("h1", "page");
+    assert_eq!(before.len(), 3);
+
+    cluster.control(&["stop", "h1", "agent", "KILL"]);
+    wait_for("the agent is gone", SOON, || !cluster.is_running("h1", "agent"));
+    add_unreadable(&cluster, "h1");
+    cluster.start_agent("h1");
+    cluster.await_alive("h1", 2);
+    wait_for("`nodes` of another host says so", SOON, || {
+        let nodes = cluster.nodes("h2");
+        let problems = |name: &str| {
+            nodes.iter().find(|node| node.name == name).map(|node| node.state_problems.len())
+        };
+        (problems("h1"), problems("h2")) == (Some(2), Some(0))
+    });
+    let doctor = cluster.muster("h1", &["doctor"]).stdout;
+    assert!(doctor.contains("cannot read part of its state"), "{doctor}");
+    assert!(cluster.page("h1", PORT).is_some(), "the page answers");
+    assert_eq!(cluster.containers("h1", "page"), before, "its containers run on");
+
+    let text = PAGE.replace("replicas: 6", "replicas: 8");
+    let folder = cluster.compose("page", &text);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    assert_eq!(cluster.containers("h1", "page").len(), 4, "it takes changes");
+}

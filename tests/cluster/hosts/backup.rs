@@ -1,0 +1,103 @@
+//! Restores a cluster from its backup after all machines were lost.
+
+use std::path::Path;
+
+use muster::api::Liveness;
+
+use crate::support::{Cluster, LATER, SOON, wait_for};
+
+const FILE: &str = r#"services:
+  page:
+    image: python:3.11-slim
+    command: ["python3", "-u", "-m", "http.server", "-d", "/run/secrets", "80"]
+    stop_signal: SIGKILL
+    ports: ["8088:80"]
+    secrets: [key]
+    deploy: { replicas: 2 }
+  store:
+    image: python:3.11-slim
+    command: ["python3", "-c", "import time; open('/data/made', 'a').close(); time.sleep(1e6)"]
+    stop_signal: SIGKILL
+    volumes: ["data:/data"]
+jobs:
+  hello:
+    image: python:3.11-slim
+    command: ["python3", "-c", "print('key', open('/run/secrets/key').read())"]
+    secrets: [key]
+    triggers: { manual: true }
+secrets:
+  key: { file: ./key }
+volumes:
+  data: {}
+"#;
+const SECRET: &str = "xyzzy-1873";
+const HOSTS: [&str; 2] = ["h1", "h2"];
+
+/// Returns the page of the app, which is its secret.
+fn served(cluster: &Cluster, host: &str) -> String {
+    let url = format!("http://{}:8088/key", cluster.address(host));
+    cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).stdout
+}
+
+fn job_prints_the_secret(cluster: &Cluster) {
+    let ran = cluster.muster("h1", &["job", "run", "hello", "--wait", "-p", "vault"]).success();
+    assert!(ran.contains(SECRET), "{ran}");
+}
+
+#[test]
+fn new_machines_go_on_from_a_backup_after_all_hosts_are_lost() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let folder = cluster.compose("vault", FILE);
+    std::fs::write(folder.join("key"), SECRET).expect("the folder is ours");
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    job_prints_the_secret(&cluster);
+    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    let asks = |line: &str| cluster.operator(&folder, line);
+    asks(&format!("MUSTER context add lab {token}")).success();
+    std::fs::write(folder.join("pass"), "a b c\n").expect("the folder is ours");
+    let passphrase = ["--passphrase-file", "pass"];
+    let backup = [&["cluster", "backup", "save.age"][..], &passphrase].concat();
+    let saved = cluster.muster_in("h2", &folder, &backup);
+    assert_eq!(saved.code, 0, "{saved:?}");
+    assert!(saved.stderr.contains("`vault_data` of app `vault`"), "{saved:?}");
+
+    // New disks and engines with the addresses of the old ones.
+    cluster.control(&["down"]);
+    cluster.control(&["up", "2"]);
+    for host in HOSTS {
+        cluster.start_agent(host);
+    }
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let restore = [&["cluster", "restore", "save.age", "--yes"][..], &passphrase].concat();
+    cluster.muster_in("h1", &folder, &restore).success();
+    wait_for("the app serves its secret again", LATER, || served(&cluster, "h1") == SECRET);
+    cluster.muster("h2", &["join", &cluster.token()]).success();
+    wait_for("on both hosts", LATER, || served(&cluster, "h2") == SECRET);
+    job_prints_the_secret(&cluster);
+    an_operator_goes_on(&cluster, &folder);
+    data_is_not_replaced_by_an_empty_volume(&cluster);
+}
+
+fn an_operator_goes_on(cluster: &Cluster, folder: &Path) {
+    let apps = cluster.operator(folder, "MUSTER --context lab ls -q").success();
+    assert_eq!(apps, "vault");
+    cluster.operator(folder, "MUSTER --context lab token create").success();
+}
+
+fn data_is_not_replaced_by_an_empty_volume(cluster: &Cluster) {
+    let volumes = |host: &&str| cluster.docker(host, &["volume", "ls", "-q"]);
+    let made: String = HOSTS.iter().map(volumes).collect();
+    assert!(!made.contains("vault_data"), "{made}");
+    let replicas = cluster.ps("h1", "vault").expect("it is known").replicas;
+    let waits = replicas.iter().find(|one| one.replica.service.as_str() == "store");
+    let reason = waits.and_then(|one| one.reason.as_deref()).unwrap_or_default();
+    assert!(reason.contains("`vault_data` is on"), "{replicas:?}");
+    let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
+    for node in lost {
+        cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
+    }
+    wait_for("it begins empty when told to", SOON, || {
+        HOSTS.iter().any(|host| !cluster.containers(host, "store").is_empty())
+    });
+}

@@ -1,0 +1,213 @@
+//! `muster host add` and `rm`: machines become hosts over real SSH, from outside the cluster.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Instant;
+
+use crate::hosts::systemd;
+use crate::support::{Cluster, Ended, MUSTER, PAGE, PORT, SOON, Visitors, released, wait_for};
+
+/// Takes Docker away from a host.
+const UNDOCKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/undocker.sh");
+
+/// Machines with systemd and an SSH server, and a person outside who can log in.
+struct Machines {
+    cluster: Cluster,
+    home: PathBuf,
+}
+
+impl Machines {
+    fn boot(n: usize) -> Self {
+        let cluster = Cluster::bare(n);
+        let home = cluster.folder("laptop");
+        let path = home.display().to_string();
+        for key in ["id", "host"] {
+            let key = format!("{path}/{key}");
+            cluster
+                .exec("outside", &["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", &key])
+                .success();
+        }
+        // Symbols are half of the program, and would be copied many times.
+        let mut strip = Command::new("strip");
+        let stripped = strip.args(["--strip-all", "-o"]).arg(home.join("muster")).arg(MUSTER);
+        assert!(stripped.status().expect("it comes with the compiler").success());
+        // `ssh` ignores HOME, so this stands in for the user's configuration.
+        let program = format!(
+            "#!/bin/sh\nexec /usr/bin/ssh -o Compression=no -o UserKnownHostsFile={path}/known -o StrictHostKeyChecking=accept-new \"$@\"\n"
+        );
+        fs::create_dir(home.join("bin")).expect("the folder is ours");
+        fs::write(home.join("bin/ssh"), program).expect("the folder is ours");
+        let executable = fs::Permissions::from_mode(0o755);
+        fs::set_permissions(home.join("bin/ssh"), executable).expect("the file is ours");
+        for host in cluster.hosts() {
+            let units = cluster.folder(&format!("units-{host}"));
+            systemd::start(&cluster, &host, &units);
+            let server = format!(
+                "mkdir -p /run/sshd && exec /usr/sbin/sshd -D -e -f /dev/null -h {path}/host -o UsePAM=no \
+                 -o PermitRootLogin=yes -o StrictModes=no -o AuthorizedKeysFile={path}/id.pub"
+            );
+            cluster.spawn_in(&host, "sshd", &home, &[systemd::SCRIPT, "run", "sh", "-c", &server]);
+            let address = cluster.address(&host);
+            wait_for("the SSH server answers", SOON, || {
+                !cluster.exec("outside", &["ssh-keyscan", "-T", "1", &address]).stdout.is_empty()
+            });
+        }
+        Self { cluster, home }
+    }
+
+    /// A command of the person outside; `H1` is the first machine, as for `ssh`.
+    fn run(&self, line: &str) -> Ended {
+        self.cluster.operator(&self.home, &self.with_ssh(line))
+    }
+
+    /// The same line for another shell.
+    fn with_ssh(&self, line: &str) -> String {
+        let mut line = line.replace("MUSTER", &self.home.join("muster").display().to_string());
+        for host in self.cluster.hosts() {
+            line = line
+                .replace(&host.to_uppercase(), &format!("root@{}", self.cluster.address(&host)));
+        }
+        format!("export PATH={}/bin:$PATH; {line}", self.home.display())
+    }
+}
+
+#[test]
+fn bare_machines_become_a_cluster_with_one_command() {
+    let machines = Machines::boot(3);
+    let cluster = &machines.cluster;
+    let packages = cluster.folder("packages");
+    let packages = packages.to_str().expect("the path is text");
+    let fetched = Command::new(UNDOCKER).args(["fetch", packages]).status();
+    assert!(fetched.expect("it is there").success(), "the packages can be downloaded");
+    systemd::run(cluster, "h3", &[UNDOCKER, "remove", packages]).success();
+
+    let shown = machines.run("MUSTER host add --identity id --dry-run H1 H2");
+    assert!(shown.stderr.contains("create a cluster"), "{}", shown.stderr);
+    let installed = ["test", "-e", "/usr/local/bin/muster"];
+    let has_muster = |host: &str| systemd::run(cluster, host, &installed).code == 0;
+    assert!(!has_muster("h1"), "nothing was changed");
+
+    machines.run("MUSTER host add --identity id H1 H2").success();
+    let refused = machines.run("MUSTER host add --identity id H3");
+    assert!(refused.code == 1 && refused.stderr.contains("--install-docker"), "{}", refused.stderr);
+    // Again, and one more machine: only that one is changed.
+    let again = machines.run("MUSTER host add --identity id --install-docker H1 H3");
+    let did = |what| again.stderr.contains(what);
+    assert!(did("is already a host") && did("install the packages docker.io"), "{}", again.stderr);
+    again.success();
+    let nodes = machines.run("MUSTER nodes --quiet").success();
+    assert_eq!(nodes.lines().collect::<Vec<_>>(), ["h1", "h2", "h3"]);
+
+    cluster.load("h3", &["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    let page = format!("cd {} && MUSTER up", folder.display());
+    machines.run(&page).success();
+    assert!(cluster.page("h1", PORT).is_some(), "the page answers");
+
+    machines.run("MUSTER host rm --identity id H3").success();
+    assert!(!has_muster("h3"), "the program is gone");
+    assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
+    assert!(cluster.page("h1", PORT).is_some(), "the page answers from another host");
+}
+
+#[test]
+fn a_new_program_reaches_all_hosts_and_a_bad_one_is_taken_back() {
+    let machines = Machines::boot(2);
+    let cluster = &machines.cluster;
+    machines.run("MUSTER host add --identity id H1 H2").success();
+    let sizes = || {
+        let size = ["stat", "-c", "%s", "/usr/local/bin/muster"];
+        ["h1", "h2"].map(|host| {
+            let size = systemd::run(cluster, host, &size).success();
+            size.parse::<u64>().expect("a number")
+        })
+    };
+    let [old, _] = sizes();
+    // Different, and as good.
+    machines.run("cp MUSTER new && echo >>new").success();
+    let upgrade = "MUSTER upgrade --identity id --program new";
+    assert!(machines.run(upgrade).success().is_empty());
+    assert_eq!(sizes(), [old + 1; 2]);
+    let again = machines.run(upgrade);
+    assert!(again.stderr.contains("0 hosts changed"), "{}", again.stderr);
+    let broken = "head -c 4096 MUSTER >broken; MUSTER upgrade --identity id --program broken";
+    let broken = machines.run(broken);
+    assert!(broken.stderr.contains("does not run there"), "{}", broken.stderr);
+    assert_eq!(sizes(), [old + 1; 2], "nothing was changed");
+    machines.run("MUSTER upgrade --identity id --back").success();
+    assert_eq!(sizes(), [old; 2]);
+
+    // The service only starts with the old program.
+    let condition = format!(
+        "mkdir -p /etc/systemd/system/muster.service.d && printf '[Service]\nExecStartPre=/bin/sh -c \
+         \"test $(stat -c %%%%s /usr/local/bin/muster) = {old}\"\n' \
+         >/etc/systemd/system/muster.service.d/test.conf"
+    );
+    systemd::run(cluster, "h2", &["sh", "-c", &condition]).success();
+    let failed = machines.run(upgrade);
+    assert!(
+        failed.code != 0 && failed.stderr.contains("runs its previous program again"),
+        "{}",
+        failed.stderr
+    );
+    assert_eq!(sizes(), [old + 1, old]);
+    let find = "grep --files-with-matches --no-messages 'Control[P]ersist' /proc/[0-9]*/cmdline";
+    let connections = cluster.exec("outside", &["sh", "-c", find]);
+    assert!(connections.stdout.is_empty(), "all connections are closed");
+    cluster.await_alive("h1", 2);
+}
+
+#[test]
+#[ignore = "a measurement: `make bench FIGURES=install` runs it"]
+fn measure_three_machines_to_a_running_app() {
+    let program = std::env::var("MUSTER_MEASURED").expect("`make bench` names the program");
+    let machines = Machines::boot(3);
+    fs::copy(program, machines.home.join("muster")).expect("the program exists");
+    machines.cluster.load("h1", &["busybox:1"]);
+    let folder = machines.cluster.compose("page", PAGE);
+    let began = Instant::now();
+    machines.run("MUSTER host add --identity id H1 H2 H3").success();
+    machines.run(&format!("cd {} && MUSTER up", folder.display())).success();
+    assert!(machines.cluster.page("h3", PORT).is_some(), "the page answers");
+    println!("install_seconds {:.1}", began.elapsed().as_secs_f64());
+}
+
+#[test]
+fn upgrade_from_08e459d_takes_one_command_and_fails_no_request() {
+    upgrade_from("08e459d");
+}
+
+#[test]
+fn upgrade_from_1daf47a_takes_one_command_and_fails_no_request() {
+    upgrade_from("1daf47a");
+}
+
+fn upgrade_from(release: &str) {
+    let released = released(release);
+    let machines = Machines::boot(3);
+    let cluster = &machines.cluster;
+    let hosts = ["h1", "h2", "h3"];
+    let run = |host: &str, line: &str| systemd::run(cluster, host, &["sh", "-c", line]).success();
+    for host in hosts {
+        run(host, &format!("install {released} /usr/local/bin/muster && muster agent install"));
+        cluster.load(host, &["busybox:1"]);
+    }
+    run("h1", "muster init");
+    for host in &hosts[1..] {
+        let token = run("h1", "muster token create");
+        run(host, &format!("muster join {token}"));
+    }
+    let folder = cluster.compose("page", PAGE);
+    run("h1", &format!("cd {} && muster up", folder.display()));
+    let visitors = Visitors::come(cluster, &hosts, PORT);
+    let upgrade = machines.with_ssh("MUSTER upgrade --identity id");
+    cluster.shell("h1", &machines.home, &upgrade).success();
+    let visits = visitors.leave();
+    assert!(visits.failed() == 0 && visits.served > 100, "{visits:?}");
+    let new = fs::metadata(machines.home.join("muster")).expect("it is there").len().to_string();
+    for host in hosts {
+        assert_eq!(run(host, "stat -c %s /usr/local/bin/muster"), new);
+    }
+}

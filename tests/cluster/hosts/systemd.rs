@@ -1,0 +1,98 @@
+//! The agent as a service: the unit that `muster agent install` writes, under a real systemd (`systemd.sh`).
+
+use std::path::{Path, PathBuf};
+
+use crate::support::{Cluster, Ended, LATER, MUSTER, PAGE, PORT, SOON, started, wait_for};
+
+pub(crate) const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/systemd.sh");
+
+/// Starts systemd in a host. `units` holds what is installed in `/etc/systemd/system`.
+pub(crate) fn start(cluster: &Cluster, host: &str, units: &Path) {
+    let units = units.to_str().expect("the path is text");
+    cluster.spawn_in(host, "systemd", Path::new("/"), &[SCRIPT, "start", units]);
+    wait_for("systemd has started", SOON, || {
+        run(cluster, host, &["systemctl", "is-active", "basic.target"]).code == 0
+    });
+}
+
+/// Runs a command in a host, in the namespaces of systemd.
+pub(crate) fn run(cluster: &Cluster, host: &str, command: &[&str]) -> Ended {
+    cluster.exec(host, &[&[SCRIPT, "run"], command].concat())
+}
+
+/// A host that systemd runs.
+struct Host {
+    cluster: Cluster,
+    /// What is installed in `/etc/systemd/system`.
+    units: PathBuf,
+}
+
+impl Host {
+    fn boot() -> Self {
+        let cluster = Cluster::bare(1);
+        let units = cluster.folder("units");
+        let host = Self { cluster, units };
+        host.start();
+        host
+    }
+
+    fn start(&self) {
+        start(&self.cluster, "h1", &self.units);
+    }
+
+    /// Runs a command beside systemd; it must succeed.
+    #[track_caller]
+    fn run(&self, command: &[&str]) -> String {
+        run(&self.cluster, "h1", command).success()
+    }
+
+    /// Returns the agent's process once it has said that it is ready. `None` before.
+    ///
+    /// Reads both properties at once, because the agent may stop between two calls.
+    fn agent(&self) -> Option<String> {
+        let answer = self.run(&["systemctl", "show", "--property=ActiveState,MainPID", "muster"]);
+        let property = |name| answer.lines().find_map(|line| line.strip_prefix(name));
+        let process = property("MainPID=").expect("systemd names the process");
+        (property("ActiveState=") == Some("active") && process != "0").then(|| process.to_owned())
+    }
+
+    /// Does something to the agent and waits until systemd has replaced it.
+    #[track_caller]
+    fn replaces_agent(&self, what: &str, command: &[&str]) {
+        let before = self.agent().expect("the agent runs");
+        self.run(command);
+        wait_for(what, LATER, || self.agent().is_some_and(|now| now != before));
+    }
+}
+
+#[test]
+fn row_52_systemd_restarts_an_agent_that_ends_or_hangs() {
+    let host = Host::boot();
+    let cluster = &host.cluster;
+    cluster.load("h1", &["busybox:1"]);
+    host.run(&[MUSTER, "agent", "install"]);
+    cluster.muster("h1", &["init"]).success();
+    let folder = cluster.compose("page", PAGE);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let before = started(cluster, "h1", &["page"]);
+
+    let kill = ["systemctl", "kill", "--kill-who=main", "--signal=KILL", "muster"];
+    host.replaces_agent("a killed agent is replaced", &kill);
+    // Only the watchdog notices this.
+    let freeze = ["systemctl", "kill", "--kill-who=main", "--signal=STOP", "muster"];
+    host.replaces_agent("a frozen agent is replaced", &freeze);
+    host.replaces_agent("`restart` replaces the agent", &["systemctl", "restart", "muster"]);
+    cluster.await_settled("h1", "page");
+    assert_eq!(started(cluster, "h1", &["page"]), before, "its containers run on");
+
+    cluster.control(&["kill", "h1"]);
+    cluster.control(&["boot", "h1"]);
+    host.start();
+    wait_for("the agent runs after a reboot", SOON, || host.agent().is_some());
+    cluster.await_settled("h1", "page");
+    assert!(cluster.page("h1", PORT).is_some(), "the page answers");
+
+    host.run(&[MUSTER, "agent", "uninstall"]);
+    assert!(host.agent().is_none(), "the agent is stopped");
+    assert!(cluster.page("h1", PORT).is_some(), "its containers run on");
+}

@@ -1,0 +1,191 @@
+//! Upgrades a cluster from each release to this one, host by host, and back, while clients request
+//! pages. Meanwhile, agents and command lines of both versions have to work together.
+
+use std::collections::BTreeSet;
+
+use crate::apps::updates::pages;
+use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, Visitors, released, wait_for};
+
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+const PORT: u16 = 8081;
+/// A service with data. Its container must survive the whole test.
+const STORE: &str = "  store:
+    image: busybox:1
+    command: [sleep, \"100000\"]
+    stop_signal: SIGKILL
+    volumes: [\"data:/data\"]
+volumes: { data: {} }
+";
+
+/// The state on disk that a release can read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Plaintext,
+    Encrypted,
+}
+
+/// A cluster in which each host has its own version.
+struct Mixed<'lab> {
+    cluster: &'lab Cluster,
+    released: String,
+    state: State,
+    programs: [String; 3],
+    /// Version of the app, which its page shows.
+    version: u32,
+}
+
+#[test]
+fn upgrade_from_08e459d_and_back_fails_no_request() {
+    upgrade_and_back(released("08e459d"), State::Plaintext);
+}
+
+#[test]
+fn upgrade_from_1daf47a_and_back_fails_no_request() {
+    upgrade_and_back(released("1daf47a"), State::Encrypted);
+}
+
+fn upgrade_and_back(released: String, state: State) {
+    let cluster = Cluster::bare(HOSTS.len());
+    let programs = HOSTS.map(|_| released.clone());
+    let mut mixed = Mixed { cluster: &cluster, released, state, programs, version: 0 };
+    mixed.form();
+    let store = mixed.store();
+    let visitors = Visitors::come(&cluster, &HOSTS, PORT);
+    for program in [MUSTER.to_owned(), mixed.released.clone()] {
+        for (index, host) in HOSTS.into_iter().enumerate() {
+            mixed.replace(index, &program);
+            // From the host that has changed, and from the next one, which still has the other version.
+            mixed.update_from(index);
+            mixed.update_from((index + 1) % HOSTS.len());
+            mixed.hosts_reach_each_other();
+            assert_eq!(mixed.store(), store, "the service with data was restarted");
+            let failures = visitors.visits().failures;
+            assert!(failures.is_empty(), "{host} got {program}: {failures:#?}");
+        }
+    }
+    let visits = visitors.leave();
+    assert_eq!(visits.failed(), 0, "{visits:?}");
+    assert!(visits.served > 100, "{visits:?}");
+    println!("upgraded and back under {} requests, none failed", visits.served);
+    mixed.released_follows_a_crash();
+}
+
+impl Mixed<'_> {
+    /// Runs `muster` on a host, in the version of that host.
+    fn muster(&self, index: usize, arguments: &[&str]) -> Ended {
+        let folder = self.cluster.folder("pages");
+        let command = [&[self.programs[index].as_str()], arguments].concat();
+        self.cluster.exec_in(HOSTS[index], &folder, &command)
+    }
+
+    fn start(&self, index: usize) {
+        self.cluster.start_program(HOSTS[index], &self.programs[index], &[]);
+    }
+
+    /// Has this version write its state in plaintext, if the release needs that.
+    fn prepare_downgrade(&self, index: usize) {
+        if self.state == State::Plaintext {
+            self.cluster.start_agent_with(HOSTS[index], &["--state-key", "none"]);
+            self.cluster.control(&["stop", HOSTS[index], "agent", "TERM"]);
+        }
+    }
+
+    /// Forms a cluster of the released version and starts the app.
+    fn form(&mut self) {
+        for index in 0..HOSTS.len() {
+            self.start(index);
+        }
+        self.muster(0, &["init"]).success();
+        for index in 1..HOSTS.len() {
+            let token = self.muster(0, &["token", "create"]).success();
+            self.muster(index, &["join", &token]).success();
+        }
+        self.all_see_all();
+        self.cluster.load_everywhere(&["python:3.11-slim", "busybox:1"]);
+        self.update_from(0);
+    }
+
+    /// Stops the agent of a host and starts that of another version.
+    fn replace(&mut self, index: usize, program: &str) {
+        let before = self.containers();
+        self.cluster.control(&["stop", HOSTS[index], "agent", "TERM"]);
+        if program == self.released {
+            self.prepare_downgrade(index);
+        }
+        program.clone_into(&mut self.programs[index]);
+        self.start(index);
+        self.all_see_all();
+        // Before any other change.
+        for host in HOSTS {
+            self.cluster.await_settled(host, "pages");
+        }
+        assert_eq!(self.containers(), before, "replacing the agent restarts no container");
+    }
+
+    /// Replaces a crashed agent of this version by the released one. What the crashed one left in the kernel must
+    /// do no harm.
+    fn released_follows_a_crash(&mut self) {
+        self.replace(0, MUSTER);
+        self.cluster.control(&["stop", HOSTS[0], "agent", "KILL"]);
+        self.prepare_downgrade(0);
+        self.programs[0].clone_from(&self.released);
+        self.start(0);
+        self.all_see_all();
+        // Connections are spread over three replicas, two of them on other hosts.
+        wait_for("every replica answers through the host", SOON, || {
+            (0..12).all(|_| self.cluster.page(HOSTS[0], PORT).is_some())
+        });
+    }
+
+    fn all_see_all(&self) {
+        for host in HOSTS {
+            self.cluster.await_alive(host, HOSTS.len());
+        }
+    }
+
+    /// Updates the app from a host and waits until all hosts serve the new version.
+    fn update_from(&mut self, index: usize) {
+        self.version += 1;
+        let version = self.version.to_string();
+        let text = pages(self.version)
+            .replace("configs:\n  server:", &format!("{STORE}configs:\n  server:"));
+        let text = text.replace("start-first }", "start-first, monitor: 500ms }");
+        assert!(text.contains(STORE), "the place for another service is there");
+        self.cluster.compose("pages", &text);
+        self.muster(index, &["up"]).success();
+        // 08e459d has no `--wait`.
+        self.cluster.await_settled(HOSTS[index], "pages");
+        for host in HOSTS {
+            wait_for(&format!("{host} serves version {version}"), LATER, || {
+                self.cluster.page(host, PORT).is_some_and(|page| page.trim() == version)
+            });
+        }
+        assert_eq!(self.muster(index, &["plan"]).code, 0, "all is as the file says");
+    }
+
+    /// Returns the containers of the page on all hosts.
+    fn containers(&self) -> BTreeSet<String> {
+        HOSTS.iter().flat_map(|host| self.cluster.containers(host, "page")).collect()
+    }
+
+    /// Returns the host and the container of the service with data.
+    fn store(&self) -> (String, Vec<String>) {
+        let host = self.cluster.host_of("store");
+        let containers = self.cluster.containers(&host, "store");
+        (host, containers)
+    }
+
+    /// Runs commands that need the agents of all hosts.
+    fn hosts_reach_each_other(&self) {
+        for (index, host) in HOSTS.into_iter().enumerate() {
+            for replica in ["1", "2", "3"] {
+                let command = ["exec", "-T", "--index", replica, "page", "cat", "/etc/hostname"];
+                self.muster(index, &command).success();
+            }
+            let stats = self.muster(index, &["stats", "--no-stream", "--json"]).success();
+            let stats: serde_json::Value = serde_json::from_str(&stats).expect("it is JSON");
+            assert_eq!(stats["silent"], serde_json::json!([]), "all hosts answer {host}");
+            self.muster(index, &["logs", "--tail", "1"]).success();
+        }
+    }
+}

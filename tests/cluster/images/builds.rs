@@ -1,0 +1,149 @@
+//! Image builds with BuildKit on real engines.
+
+use std::collections::BTreeSet;
+
+use futures_util::StreamExt;
+use muster::api::client::Client;
+use muster::docker::api::DockerApi;
+use muster::docker::contract::{Base, Programs, run_builds};
+use muster::docker::{Answer, BuildEvent, BuildImage, KitOptions, Wanted};
+
+use crate::support::{Cluster, Lab, SOON, wait_for};
+
+const SHOP: &str = r#"
+services:
+  web:
+    build:
+      context: .
+      secrets: [token]
+      ssh: [default=./agent.sock]
+      labels: { team: shop }
+    command: sleep 100000
+    stop_signal: SIGKILL
+secrets:
+  token: { file: ./token }
+"#;
+
+/// Reads a secret and the list of keys of an SSH agent.
+const DOCKERFILE: &str = r#"
+FROM python:3.11-slim AS base
+ARG TARGETARCH
+RUN --mount=type=cache,target=/cache test -n "$TARGETARCH"
+FROM base
+COPY ask.py /ask.py
+RUN --mount=type=secret,id=token --mount=type=ssh python3 /ask.py > /result
+"#;
+
+const ASK: &str = r#"
+import os, socket
+agent = socket.socket(socket.AF_UNIX)
+agent.connect(os.environ["SSH_AUTH_SOCK"])
+agent.sendall(b"\0\0\0\1\x0b")
+answer = agent.recv(9)
+print(len(open("/run/secrets/token").read()), int.from_bytes(answer[5:9], "big"))
+"#;
+
+/// A fake SSH agent that lists seven keys.
+const AGENT: &str = r#"
+import socket
+listener = socket.socket(socket.AF_UNIX)
+listener.bind("agent.sock")
+listener.listen()
+while True:
+    client = listener.accept()[0]
+    while client.recv(5) == b"\0\0\0\1\x0b":
+        client.sendall(b"\0\0\0\5\x0c\0\0\0\7")
+"#;
+
+#[test]
+fn up_builds_with_secrets_and_an_ssh_agent() {
+    let cluster = Cluster::form(1);
+    cluster.load("h1", &["python:3.11-slim"]);
+    let folder = cluster.compose("shop", SHOP);
+    for (name, text) in
+        [("Dockerfile", DOCKERFILE), ("ask.py", ASK), ("agent.py", AGENT), ("token", "open sesame")]
+    {
+        std::fs::write(folder.join(name), text).expect("the folder is ours");
+    }
+    std::fs::write(folder.join(".dockerignore"), "*\n!ask.py\n").expect("the folder is ours");
+    cluster.spawn_in("h1", "ssh-agent", &folder, &["python3", "agent.py"]);
+    wait_for("the SSH agent listens", SOON, || folder.join("agent.sock").exists());
+    // Context, secret and SSH agent are on the operator's machine, and the builder on a host.
+    let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
+    cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
+    let up = cluster.operator(&folder, "MUSTER --context lab up");
+    assert!(up.code == 0 && up.stderr.contains("RUN --mount=type=secret"), "{up:?}");
+    assert!(!up.stderr.contains("sesame"), "{up:?}");
+    let read = cluster.muster_in("h1", &folder, &["exec", "-T", "web", "cat", "/result"]);
+    assert_eq!(read.success(), "11 7");
+
+    std::fs::write(folder.join("ask.py"), "import sys\nprint('no luck', file=sys.stderr)\nexit(7)")
+        .expect("the folder is ours");
+    let failed = cluster.muster_in("h1", &folder, &["up", "-q"]);
+    assert_eq!(failed.code, 1);
+    for words in
+        ["RUN --mount=type=secret", "no luck", "cannot build service `web`", "exit code: 7"]
+    {
+        assert!(failed.stderr.contains(words), "{words}: {failed:?}");
+    }
+}
+
+/// Hosts of different platforms need an image each.
+#[test]
+fn an_image_is_built_on_another_host() {
+    let cluster = Cluster::form(2);
+    cluster.load("h2", &["busybox:1"]);
+    let (root, _) = cluster.docker_socket("h1");
+    let client = Client::new(root.join("run/muster.sock"));
+    let dockerfile = "FROM busybox:1\nRUN --mount=type=secret,id=token,required=true \
+                      wc -c < /run/secrets/token > /length\n";
+    let mut tar = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
+    header.set_size(dockerfile.len() as u64);
+    header.set_mode(0o644);
+    tar.append_data(&mut header, "Dockerfile", dockerfile.as_bytes()).expect("it is in memory");
+    let tar = tar.into_inner().expect("it is in memory");
+    let built = async {
+        let nodes = client.nodes().await.expect("the agent responds");
+        let other = nodes.into_iter().find(|node| node.name == "h2").expect("it is a member");
+        let secrets = BTreeSet::from(["token".to_owned()]);
+        let kit = KitOptions { secrets, ..KitOptions::default() };
+        let build = BuildImage { reference: "far:1".to_owned(), kit, ..BuildImage::default() };
+        let mut events = client.build(build, Some(other.id)).await.expect("the build starts");
+        while let Some(event) = events.next().await {
+            if let BuildEvent::Ask(ask) = event.expect("the build succeeds") {
+                let bytes = match ask.wanted {
+                    Wanted::BuildContext => tar.clone(),
+                    Wanted::Secret(_) => b"open sesame".to_vec(),
+                    other => panic!("the build needs no {other}"),
+                };
+                for answer in [Answer::Piece(bytes.into()), Answer::End] {
+                    ask.output.send(answer).await.expect("the build is waiting");
+                }
+            }
+        }
+    };
+    tokio::runtime::Runtime::new().expect("there are threads").block_on(built);
+    assert_eq!(cluster.docker("h2", &["run", "--rm", "far:1", "cat", "/length"]), "11");
+    assert_eq!(cluster.docker("h1", &["images", "-q", "far:1"]), "");
+}
+
+#[test]
+fn a_real_builder_keeps_the_contract() {
+    let lab = Lab::start(1);
+    lab.load("h1", &["busybox:1"]);
+    let (root, socket) = lab.docker_socket("h1");
+    let engine = DockerApi::connect_below(&root, &socket).expect("it is a unix socket");
+    let base = Base {
+        image: "busybox:1".to_owned(),
+        prefix: "builds".to_owned(),
+        pool: "10.200.0.0/16".parse().expect("a network"),
+        programs: Programs::Real,
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("there are threads");
+    let outcomes = runtime.block_on(run_builds(&engine, &base));
+    let broken =
+        outcomes.iter().filter_map(|outcome| Some((outcome.name, outcome.result.as_ref().err()?)));
+    let broken: Vec<String> = broken.map(|(name, error)| format!("{name}: {error}")).collect();
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}

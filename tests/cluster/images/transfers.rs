@@ -1,0 +1,129 @@
+//! Copying images between hosts: all kinds of references work, and only missing layers are copied.
+//!
+//! `make test-engines` also runs these tests with the containerd image store.
+
+use std::path::Path;
+
+use crate::support::{Cluster, MUSTER, SOON, wait_for};
+
+/// Size of the layer that differs between two versions of an image. Its content is incompressible.
+const CHANGED: u64 = 3_000_000;
+
+/// Builds an image on the first host: the base image and one more layer.
+fn build(cluster: &Cluster, folder: &Path, tag: &str) {
+    let file = format!(
+        "FROM debian:bookworm-slim\nRUN head -c {CHANGED} /dev/urandom > /data && echo {tag}\n"
+    );
+    std::fs::write(folder.join("Dockerfile"), file).expect("the folder exists");
+    cluster.exec_in("h1", folder, &["docker", "build", "-q", "-t", tag, "."]).success();
+}
+
+/// Returns a service that only runs on one host.
+fn on(host: &str, image: &str) -> String {
+    format!(
+        "services:
+  idle:
+    image: {image}
+    command: sleep 1000
+    init: true
+    deploy: {{ placement: {{ constraints: ['node.hostname=={host}'] }} }}
+"
+    )
+}
+
+/// Returns the number of bytes that a host has received.
+fn received(cluster: &Cluster, host: &str) -> u64 {
+    let line = "cat /sys/class/net/eth0/statistics/rx_bytes";
+    cluster.exec(host, &["sh", "-c", line]).success().trim().parse().expect("a number")
+}
+
+#[test]
+fn only_the_layers_that_a_host_lacks_travel() {
+    let cluster = Cluster::form(2);
+    cluster.load("h1", &["debian:bookworm-slim"]);
+    let images = cluster.folder("images");
+    build(&cluster, &images, "web:1");
+    build(&cluster, &images, "web:2");
+    let base: u64 = cluster
+        .docker("h1", &["inspect", "-f", "{{.Size}}", "debian:bookworm-slim"])
+        .parse()
+        .expect("a number");
+    let moved = ["web:1", "web:2"].map(|image| {
+        let before = received(&cluster, "h2");
+        let folder = cluster.compose("web", &on("h2", image));
+        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+        assert_eq!(cluster.containers("h2", "idle").len(), 1);
+        received(&cluster, "h2") - before
+    });
+    let [first, second] = moved;
+    assert!(
+        first > CHANGED + base / 4,
+        "{first} bytes for the first version: not from the other host"
+    );
+    assert!(second > CHANGED && second < CHANGED * 2, "{second} bytes for the second version");
+}
+
+#[test]
+fn an_image_arrives_by_whatever_name_a_file_has_for_it() {
+    let cluster = Cluster::form(2);
+    cluster.load("h1", &["busybox:1"]);
+    cluster.docker("h1", &["tag", "busybox:1", "busybox:latest"]);
+    cluster.docker("h1", &["tag", "busybox:1", "busybox:other"]);
+    let id = cluster.docker("h1", &["inspect", "-f", "{{.Id}}", "busybox:1"]);
+    let mut names = vec!["busybox".to_owned(), "docker.io/library/busybox:1".to_owned()];
+    let store = cluster.docker("h1", &["info", "-f", "{{.DriverStatus}}"]);
+    if store.contains("io.containerd.snapshotter") {
+        // Only this store has digests without a registry.
+        names.push(format!("busybox:1@{id}"));
+    }
+    for name in names {
+        let folder = cluster.compose("named", &on("h2", &name));
+        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+        assert_eq!(cluster.containers("h2", "idle").len(), 1, "{name}");
+    }
+    let images = cluster.docker("h2", &["images", "--format", "{{.Repository}}:{{.Tag}}"]);
+    assert!(!images.contains("busybox:other"), "a tag that no file names: {images}");
+}
+
+#[test]
+fn images_travel_between_the_image_stores_of_docker_and_containerd() {
+    let cluster = Cluster::form(2);
+    cluster.load("h1", &["busybox:1"]);
+    if !cluster.upgrade("h2", "28-containerd") {
+        return;
+    }
+    let run = |host: &str, image: &str| {
+        let folder = cluster.compose(host, &on(host, image));
+        cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+        let [container] = &cluster.containers(host, "idle")[..] else { panic!("there is one") };
+        container.clone()
+    };
+    let there = run("h2", "busybox:1");
+    cluster.docker("h2", &["exec", &there, "sh", "-c", "echo changed > /added"]);
+    cluster.docker("h2", &["commit", &there, "back:1"]);
+    let here = run("h1", "back:1");
+    assert_eq!(cluster.docker("h1", &["exec", &here, "cat", "/added"]), "changed");
+}
+
+#[test]
+fn images_that_nothing_needs_are_removed() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    cluster.docker("h1", &["tag", "busybox:1", "web:1"]);
+    cluster.docker("h2", &["tag", "busybox:1", "mine:1"]);
+    cluster.control(&["stop", "h2", "agent"]);
+    let options = [MUSTER, "agent", "--keep-images", "1s"];
+    cluster.spawn_in("h2", "agent", Path::new("/"), &options);
+    cluster.await_alive("h1", 2);
+    let folder = cluster.compose("web", &on("h2", "web:1"));
+    let up = || cluster.muster_in("h1", &folder, &["up"]).success();
+    let images = || cluster.docker("h2", &["images", "--format", "{{.Repository}}:{{.Tag}}"]);
+    up();
+    cluster.muster_in("h1", &folder, &["down"]).success();
+    up();
+    assert!(images().contains("web:1"), "the history of `web` still needs it");
+    cluster.muster_in("h1", &folder, &["down", "-v"]).success();
+    wait_for("the image is removed", SOON, || !images().contains("web:1"));
+    let left = images();
+    assert!(left.contains("busybox:1") && left.contains("mine:1"), "the user's own: {left}");
+}

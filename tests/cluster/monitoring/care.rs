@@ -1,0 +1,94 @@
+//! Looking after a cluster: old logs, forwarded logs, alerts and `muster doctor` on real hosts.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use muster::api::{Finding, Verdict};
+
+use crate::support::{Cluster, LATER, SOON, wait_for};
+
+/// Lines per replica: many, so that saving them can outlast the container.
+const LINES: usize = 50_000;
+
+/// One replica on each host, which is healthy until `/tmp/ill` exists.
+fn chatty(version: u32) -> String {
+    format!(
+        "services:
+  talk:
+    image: busybox:1
+    command: sh -c 'seq -w {n} | sed s/^/v{version}-/; touch /tmp/done; exec sleep 1d'
+    stop_signal: SIGKILL
+    healthcheck: {{test: 'test -e /tmp/done -a ! -e /tmp/ill', interval: 1s, retries: 2, start_period: 1m}}
+    deploy: {{mode: global}}
+",
+        n = if version == 1 { LINES } else { 1 }
+    )
+}
+
+#[test]
+fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let out = cluster.folder("out");
+    let (sink, tell) = (out.join("all.jsonl"), out.join("tell"));
+    fs::write(&tell, "#!/bin/sh\ncat >>\"$0.json\"\n").expect("the folder is ours");
+    fs::set_permissions(&tell, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+    let folder = cluster.compose("shop", &chatty(1));
+    let muster = |line: &str| cluster.shell("h1", &folder, &format!("MUSTER {line}")).success();
+    muster("up");
+    muster(&format!("notify add own --after 2s --command {}", tell.display()));
+    muster(&format!("log-sink add disk file://{}", sink.display()));
+    cluster.compose("shop", &chatty(2));
+    muster("up --wait");
+
+    wait_for("all old lines are saved", LATER, || {
+        muster("logs --previous --no-log-prefix").lines().count() == 2 * LINES
+    });
+    let found = muster(&format!("logs --json --grep 'v1-{LINES}|v2'"));
+    for host in ["h1", "h2"] {
+        let own = found.lines().filter(|line| line.contains(&format!("\"host\":\"{host}\"")));
+        assert_eq!(own.count(), 2, "{found}");
+    }
+    assert_eq!(muster("logs --no-log-prefix"), "v2-1\nv2-1");
+    let count =
+        |file, text: &str| fs::read_to_string(file).unwrap_or_default().matches(text).count();
+    wait_for("the new lines are forwarded", LATER, || count(&sink, "\"line\":\"v2-1\"") == 2);
+
+    let alerts = tell.with_extension("json");
+    let unhealthy =
+        |status| count(&alerts, &format!("\"{status}\",\"kind\":\"service_unhealthy\""));
+    assert_eq!(unhealthy("firing"), 0, "an update is no problem");
+    muster("exec -T talk touch /tmp/ill");
+    wait_for("the alert", LATER, || unhealthy("firing") > 0);
+    muster("down");
+    wait_for("its end", LATER, || unhealthy("resolved") > 0);
+    assert_eq!((unhealthy("firing"), unhealthy("resolved")), (1, 1));
+
+    doctor_finds_and_fixes_limits_of_another_host(&cluster);
+}
+
+fn doctor_finds_and_fixes_limits_of_another_host(cluster: &Cluster) {
+    // These limits belong to the whole machine, so each host gets files in their place.
+    let folder = cluster.folder("limits");
+    for (host, instances) in [("h1", 100_000), ("h2", 1)] {
+        let line = format!(
+            "set -e; echo {instances} >/run/instances; echo 100000000 >/run/watches; \
+             for one in instances watches; do mount --bind /run/$one /proc/sys/fs/inotify/max_user_$one; done"
+        );
+        cluster.shell(host, &folder, &line).success();
+    }
+    cluster.spawn_in("h2", "watcher", &folder, &["tail", "-f", "/run/watches"]);
+    let problems = |options: &[&str]| {
+        let text = cluster.muster("h1", &[&["doctor", "--json"], options].concat()).stdout;
+        let all: Vec<Finding> = serde_json::from_str(&text).expect("it is a list of findings");
+        let hosts = all.iter().filter(|one| one.check == "docker").map(|one| one.host.as_deref());
+        assert!(hosts.eq([Some("h1"), Some("h2")]), "{text}");
+        let problems = all.into_iter().filter(|one| one.verdict == Verdict::Problem);
+        problems.map(|one| (one.host.unwrap_or_default(), one.check)).collect::<Vec<_>>()
+    };
+    wait_for("the limit is found", SOON, || problems(&[]) == [("h2".into(), "inotify".into())]);
+    assert_eq!(problems(&["--fix"]), []);
+    let stored = cluster.exec("h2", &["cat", "/etc/sysctl.d/90-muster.conf"]).success();
+    let raised = cluster.exec("h2", &["cat", "/run/instances"]).success();
+    assert_eq!(stored, format!("fs.inotify.max_user_instances = {raised}"));
+}

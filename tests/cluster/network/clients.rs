@@ -1,0 +1,100 @@
+//! The address that a program behind a published port sees, whichever host a client connects to.
+
+use crate::support::{Cluster, SOON, wait_for};
+
+/// Says who asks, over TCP and UDP. Over TCP it goes on with a line a second.
+const SERVE: &str = "import socket, threading, time
+def serve(c, who):
+    try:
+        while True:
+            c.sendall((who + '\\n').encode())
+            time.sleep(1)
+    except OSError: c.close()
+def datagrams():
+    u = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    u.bind(('', 80))
+    while True:
+        asked, who = u.recvfrom(9000)
+        u.sendto(who[0].encode().ljust(len(asked)), who)
+threading.Thread(target=datagrams).start()
+l = socket.create_server(('', 80), backlog=100)
+while True:
+    c, who = l.accept()
+    threading.Thread(target=serve, args=(c, who[0])).start()";
+
+/// Asks a host: one line over TCP, a short and a fragmented datagram over UDP. Prints the three answers.
+const ASK: &str = "import socket, sys
+to = (sys.argv[1], 8081)
+with socket.create_connection(to, timeout=4) as c: print(c.makefile().readline().strip())
+u = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+u.settimeout(4)
+for size in (20, 4000):
+    u.sendto(bytes(size), to)
+    answer = u.recv(9000)
+    assert len(answer) == size, len(answer)
+    print(answer.decode().strip())";
+
+/// Reads lines from a host and never writes: prints each as it comes, until there are enough.
+const LISTEN: &str = "import socket, sys
+c = socket.create_connection((sys.argv[1], 8081)).makefile()
+for n in range(15): print(c.readline().strip(), flush=True)
+print('ended')";
+
+/// What the program sees of a client on `from` that asks `host`: the same three times, or nothing yet.
+fn seen(cluster: &Cluster, from: &str, host: &str) -> Option<String> {
+    let ended = cluster.exec(from, &["python3", "-c", ASK, &cluster.address(host)]);
+    let mut answers = ended.stdout.lines();
+    let first = answers.next()?.to_owned();
+    (ended.code == 0 && answers.all(|answer| answer == first)).then_some(first)
+}
+
+#[track_caller]
+fn check_seen(cluster: &Cluster, from: &str, host: &str) {
+    let address = cluster.address(from);
+    wait_for(&format!("{from} is seen through {host}"), SOON, || {
+        seen(cluster, from, host).as_ref() == Some(&address)
+    });
+}
+
+#[test]
+fn a_program_sees_the_address_of_its_client_through_every_host() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    // A string of JSON is one of YAML.
+    let serve = serde_json::to_string(SERVE).expect("it is text");
+    let file = format!(
+        "services:\n  who:\n    image: python:3.11-slim\n    init: true\n    \
+         command: [python3, -uc, {serve}]\n    ports: ['8081:80', '8081:80/udp']\n"
+    );
+    let folder = cluster.compose("address", &file);
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    let there = cluster.host_of("who");
+    let others: Vec<String> = cluster.hosts().into_iter().filter(|host| *host != there).collect();
+    for host in cluster.hosts() {
+        check_seen(&cluster, "outside", &host);
+    }
+    // Hosts are clients like others, but for the one that runs the program: it cannot take its own
+    // address from elsewhere.
+    for from in &others {
+        check_seen(&cluster, from, &others[0]);
+    }
+    let hidden = seen(&cluster, &there, &others[0]).expect("it is answered all the same");
+    assert!(hidden.starts_with("10.2"), "{hidden} is no address of the pool");
+
+    // A connection on which the client says nothing outlives the agents at both ends.
+    let listen = ["python3", "-c", LISTEN, &cluster.address(&others[0])];
+    cluster.spawn_in("outside", "listener", &cluster.folder("address"), &listen);
+    let lines = || cluster.output_of("outside", "listener").lines().count();
+    for host in [&others[0], &there] {
+        wait_for("it gets lines", SOON, || lines() > 0);
+        cluster.control(&["stop", host, "agent", "KILL"]);
+        cluster.start_agent(host);
+        let before = lines();
+        wait_for("it gets more", SOON, || lines() > before + 1);
+        check_seen(&cluster, "outside", &others[0]);
+    }
+    wait_for("it has got all", SOON, || cluster.output_of("outside", "listener").contains("ended"));
+    let listened = cluster.output_of("outside", "listener");
+    let client = cluster.address("outside");
+    assert!(listened.lines().take(15).all(|line| line == client), "{listened}");
+}

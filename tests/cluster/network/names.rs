@@ -1,0 +1,99 @@
+//! Names as people write them in Compose files, across hosts: `hostname`, `container_name`, containers by
+//! the name that Docker Compose gives them, options of `resolv.conf`, and the resolvers of a host that
+//! change while it runs.
+
+use std::path::Path;
+
+use crate::support::{Cluster, SOON, wait_for};
+
+/// A database on the second host, and two clients of it on the first.
+const FILE: &str = r#"services:
+  postgres:
+    image: python:3.11-slim
+    hostname: db
+    container_name: shop-database
+    command: ["python3", "-m", "http.server", "80"]
+    stop_signal: SIGKILL
+    deploy: { placement: { constraints: ["node.hostname==h2"] } }
+  plain: &client
+    image: python:3.11-slim
+    command: sleep 100000
+    stop_signal: SIGKILL
+    deploy: { placement: { constraints: ["node.hostname==h1"] } }
+  dotted: { <<: *client, dns_opt: ["ndots:1"] }
+"#;
+
+/// A name server that gives every name one address.
+const SERVER: &str = r"import socket, sys
+server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+server.bind((sys.argv[1], 53))
+print('listens', flush=True)
+while True:
+    asked, client = server.recvfrom(512)
+    end = asked.index(b'\0', 12) + 5
+    record = b'\xc0\x0c\0\1\0\1\0\0\0\x3c\0\4' + socket.inet_aton(sys.argv[2])
+    found = [record] if asked[end - 4:end - 2] == b'\0\1' else []
+    head = asked[:2] + b'\x81\x80\0\1\0' + bytes([len(found)]) + bytes(4)
+    server.sendto(head + asked[12:end] + b''.join(found), client)
+";
+
+fn name_server(cluster: &Cluster, host: &str, answer: &str) -> String {
+    let address = cluster.address(host);
+    let command = ["python3", "-c", SERVER, &address, answer];
+    cluster.spawn_in(host, "name-server", Path::new("/"), &command);
+    wait_for("it listens", SOON, || cluster.output_of(host, "name-server").contains("listens"));
+    address
+}
+
+#[test]
+fn names_of_the_file_and_of_the_world_are_found() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let folder = cluster.compose("names", FILE);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let in_client = |client: &str, script: &str, argument: &str| {
+        let command = ["exec", "-T", client, "python3", "-c", script, argument];
+        cluster.muster_in("h1", &folder, &command)
+    };
+
+    let fetch = "import sys, urllib.request as r; r.urlopen(f'http://{sys.argv[1]}/', timeout=5)";
+    for client in ["plain", "dotted"] {
+        for name in ["postgres", "db", "shop-database", "names-postgres-1", "postgres.names"] {
+            let ended = in_client(client, fetch, name);
+            assert_eq!(ended.code, 0, "`{client}` does not reach `{name}`: {}", ended.stderr);
+        }
+    }
+
+    let one = name_server(&cluster, "outside", "192.0.2.1");
+    let two = name_server(&cluster, "h2", "192.0.2.2");
+    let look_up = "import socket, sys; print(socket.gethostbyname(sys.argv[1]))";
+    let changes = [
+        // What the lab begins with.
+        ("start", String::new(), "192.0.2.1"),
+        (
+            "rename",
+            format!("echo nameserver {two} >/etc/new && mv /etc/new /etc/resolv.conf"),
+            "192.0.2.2",
+        ),
+        (
+            "link",
+            format!(
+                "echo nameserver {one} >/run/resolv.conf && ln -sf /run/resolv.conf /etc/resolv.conf"
+            ),
+            "192.0.2.1",
+        ),
+        ("write", format!("echo nameserver {two} >/run/resolv.conf"), "192.0.2.2"),
+    ];
+    for (change, line, expected) in changes {
+        cluster.exec("h1", &["sh", "-c", &line]).success();
+        for client in ["plain", "dotted"] {
+            let mut n = 0;
+            wait_for(&format!("{client} asks the new resolver after `{change}`"), SOON, || {
+                // Each name once: answers are kept.
+                n += 1;
+                let name = format!("{change}-{n}.example.org");
+                in_client(client, look_up, &name).stdout.trim() == expected
+            });
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! A service on several networks, as on one Docker host: whom it reaches, as whom, and whom it does not.
+
+use muster::api::AppDetail;
+use muster::model::Phase;
+
+use crate::network::overlay::python;
+use crate::support::Cluster;
+
+/// `app` is on the first host, and on three networks. Each network has a server on each host; so has one that
+/// `app` is not on. `eager` connects as soon as it runs, and does not try twice.
+const FILE: &str = r#"
+services:
+  app:
+    <<: &here
+      image: python:3.11-slim
+      init: true
+      deploy: { placement: { constraints: ["node.hostname==h1"] } }
+    command: ["python3", "-c", SERVE]
+    networks: [api, backend, secret]
+  db:
+    <<: &server
+      image: python:3.11-slim
+      init: true
+      command: ["python3", "-c", SERVE]
+      healthcheck:
+        test: ["CMD", "bash", "-c", "exec 3</dev/tcp/127.0.0.1/80; cat <&3"]
+        interval: 1s
+      deploy: { mode: global }
+    networks: [backend]
+  vault:
+    <<: *server
+    networks: [secret]
+  stranger:
+    <<: *server
+    networks: [elsewhere]
+  eager:
+    <<: *here
+    command: ["python3", "-c", ASK, db, vault]
+    restart: "no"
+    networks: [api, backend, secret]
+    depends_on: { db: { condition: service_healthy }, vault: { condition: service_healthy } }
+networks:
+  api:
+  backend:
+  secret:
+    internal: true
+  elsewhere:
+"#;
+
+/// Tells each client its own name and the address that the client has for it.
+const SERVE: &str = "import socket
+l = socket.create_server(('', 80), backlog=100)
+while True:
+    c, who = l.accept()
+    c.sendall((socket.gethostname() + ' ' + who[0]).encode())
+    c.close()";
+
+/// Asks each of the servers named once; prints who answered and which address it saw.
+const ASK: &str = "import socket, sys
+for to in sys.argv[1:]:
+    with socket.create_connection((to, 80), timeout=20) as c:
+        print(to, c.recv(100).decode(), flush=True)";
+
+/// Tries each of the servers named, and prints how that ended.
+const TRY: &str = "import socket, sys
+for to in sys.argv[1:]:
+    try: print(to, socket.create_connection((to, 80), timeout=5).recv(100) and 'answers')
+    except OSError as error: print(to, type(error).__name__)";
+
+/// The addresses of a service's replicas on a network, in the order of their numbers.
+fn addresses(detail: &AppDetail, service: &str, network: &str) -> Vec<String> {
+    let replicas = detail.replicas.iter().filter(|one| one.replica.service.as_str() == service);
+    let found = replicas.filter_map(|one| one.addresses.get(&network.into()));
+    found.map(ToString::to_string).collect()
+}
+
+#[test]
+fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    // A string of JSON is one of YAML.
+    let text = |program: &str| serde_json::to_string(program).expect("it is text");
+    let file = FILE.replace("SERVE", &text(SERVE)).replace("ASK", &text(ASK));
+    let folder = cluster.compose("several", &file);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let detail = cluster.ps("h1", "several").expect("it is up");
+    let mut replicas = detail.replicas.iter();
+    let eager = replicas.find(|one| one.replica.service.as_str() == "eager").expect("it ran");
+    assert_eq!(eager.phase, Some(Phase::Completed), "it connected at once: {eager:?}");
+
+    // A server on each host, and both behind one address.
+    for (service, network) in [("db", "backend"), ("vault", "secret")] {
+        let own = addresses(&detail, "app", network);
+        let names = [service.to_owned(), format!("1.{service}"), format!("2.{service}")];
+        let asked: Vec<&str> = [ASK].into_iter().chain(names.iter().map(String::as_str)).collect();
+        let answers = python(&cluster, "h1", "app", &asked);
+        for (name, answer) in names.iter().zip(answers.lines()) {
+            let words: Vec<&str> = answer.split(' ').collect();
+            assert_eq!((words[0], words[2]), (name.as_str(), own[0].as_str()), "{answer}");
+        }
+        assert_eq!(answers.lines().count(), names.len(), "{answers}");
+        for host in ["h1", "h2"] {
+            assert!(python(&cluster, host, service, &[ASK, "app"]).starts_with("app "));
+        }
+    }
+
+    let refused = |host: &str, from: &str, to: &[(&str, &str)]| {
+        let to = to.iter().flat_map(|(service, network)| addresses(&detail, service, network));
+        let to: Vec<String> = to.collect();
+        assert!(!to.is_empty());
+        let tried: Vec<&str> = [TRY].into_iter().chain(to.iter().map(String::as_str)).collect();
+        let expected = to.iter().map(|to| format!("{to} ConnectionRefusedError"));
+        let found = python(&cluster, host, from, &tried);
+        assert_eq!(found, expected.collect::<Vec<_>>().join("\n"), "{from} on {host}");
+    };
+    let of_app = [("app", "api"), ("app", "backend"), ("app", "secret")];
+    refused("h1", "app", &[("stranger", "elsewhere")]);
+    for host in ["h1", "h2"] {
+        refused(host, "stranger", &of_app);
+        refused(host, "db", &[("vault", "secret"), ("app", "api"), ("app", "secret")]);
+        refused(host, "vault", &[("db", "backend"), ("app", "api"), ("app", "backend")]);
+    }
+}

@@ -1,0 +1,278 @@
+//! Web addresses with HTTPS on three hosts: requests, updates, WebSockets, failures, and certificates from an authority.
+
+use std::path::{Path, PathBuf};
+
+use crate::apps::updates::pages;
+use crate::support::{Cluster, LATER, SOON, Visitors, example, wait_for};
+
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+const SITE: &str = "photos.example";
+
+/// The page of the tests for updates, with web addresses instead of a published port.
+fn site(version: u32) -> String {
+    let text = pages(version);
+    let ports = "    ports: [\"8081:8081\"]\n";
+    assert!(text.contains(ports));
+    text.replace(
+        ports,
+        "    x-ingress: [{ host: \"*\", tls: false, port: 8081 }, { host: photos.example, port: 8081 }]\n",
+    )
+}
+
+/// Asks for a page of a site through a host.
+fn asked(cluster: &Cluster, host: &str, folder: &Path, url: &str) -> String {
+    let (name, _) = url.split_once("://").expect("a URL").1.split_once('/').expect("with a path");
+    let name = name.rsplit('@').next().expect("there is a part");
+    let ports = [80, 443].map(|port| format!("{name}:{port}:{}", cluster.address(host)));
+    let [http, https] = &ports;
+    let command = [
+        "curl",
+        "-sS",
+        "-m",
+        "10",
+        "--cacert",
+        "ca.pem",
+        "--resolve",
+        http,
+        "--resolve",
+        https,
+        "-w",
+        " %{http_code} %{redirect_url}",
+        url,
+    ];
+    let ended = cluster.exec_in("outside", folder, &command);
+    if ended.code == 0 { ended.stdout.trim().to_owned() } else { ended.stderr }
+}
+
+#[test]
+fn sites_are_served_through_every_host_while_everything_changes() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let folder = cluster.compose("pages", &site(1));
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let ca = cluster.muster("h2", &["ingress", "ca"]).success();
+    std::fs::write(folder.join("ca.pem"), ca + "\n").expect("the folder is ours");
+    for host in HOSTS {
+        let ask = |url: &str| asked(&cluster, host, &folder, url);
+        wait_for("the site is served with a trusted certificate", SOON, || {
+            ask("https://photos.example/").starts_with("1\n 200")
+        });
+        assert!(ask("http://photos.example/x").ends_with("308 https://photos.example/x"));
+        assert!(ask("https://other.example/").contains("SSL"), "there is no certificate");
+        assert!(ask("http://other.example/").starts_with("1\n 200"));
+    }
+    let socket = Socket::open(&cluster, &folder, "h2");
+    let visitors = Visitors::come(&cluster, &HOSTS, 80);
+    std::fs::write(folder.join("compose.yaml"), site(2)).expect("the folder is ours");
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    wait_for("version 2 is served", SOON, || {
+        HOSTS.iter().all(|host| {
+            asked(&cluster, host, &folder, "https://photos.example/").starts_with("2\n 200")
+        })
+    });
+    cluster.control(&["stop", "h2", "agent", "KILL"]);
+    cluster.start_agent("h2");
+    cluster.await_alive("h2", 3);
+    cluster.muster_in("h3", &folder, &["scale", "page=5"]).success();
+    cluster.await_settled("h3", "pages");
+    let failures = visitors.visits().failures;
+    assert!(failures.is_empty(), "{failures:?}");
+    let visits = visitors.leave();
+    assert!(visits.served > 50, "{visits:?}");
+    socket.still_works(&cluster);
+    let seen = cluster.muster("h3", &["ingress", "ls"]).success();
+    assert!(seen.contains(SITE), "{seen}");
+    let log = cluster.muster_in("h1", &folder, &["logs", "--access"]).success();
+    assert!(log.contains("\"GET /x HTTP/") || log.contains("\"GET / HTTP/"), "{log:.500}");
+    let kill = "kill -9 $(ss -Hltnp sport = :80 | grep -o 'pid=[0-9]*' | cut -d = -f 2 | sort -u)";
+    cluster.shell("h1", &folder, kill).success();
+    wait_for("a new process serves the site", SOON, || {
+        asked(&cluster, "h1", &folder, "https://photos.example/").starts_with("2\n 200")
+    });
+    cluster.muster_in("h1", &folder, &["down"]).success();
+    wait_for("the ports are free", SOON, || {
+        HOSTS.iter().all(|host| cluster.page(host, 80).is_none())
+    });
+}
+
+/// A WebSocket to a site of its own, which nothing may disturb.
+struct Socket {
+    folder: PathBuf,
+}
+
+/// Answers what it reads, on any connection, after it has agreed to every protocol.
+const ECHO: &str = r#"import socketserver
+class Echo(socketserver.StreamRequestHandler):
+    def handle(self):
+        while self.rfile.readline().strip(): pass
+        self.wfile.write(b"HTTP/1.1 101 x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+        for line in self.rfile: self.wfile.write(line)
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer(("", 80), Echo).serve_forever()"#;
+/// Prints the answers to its lines, one for each time that the file `next` appears.
+const TALK: &str = r#"import os, socket, sys, time
+ASK = b"GET / HTTP/1.1\r\nHost: echo.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+while True:
+    s = socket.create_connection((sys.argv[1], 80))
+    s.sendall(ASK)
+    f = s.makefile("rb")
+    if b" 101 " in f.readline(): break
+    # This host does not know the new site yet.
+    time.sleep(0.05)
+while f.readline().strip(): pass
+n = 0
+while True:
+    n += 1
+    s.sendall(b"%d\n" % n)
+    print("said", f.readline().decode().strip(), flush=True)
+    while not os.path.exists("next"): time.sleep(0.05)
+    os.remove("next")"#;
+
+impl Socket {
+    fn open(cluster: &Cluster, folder: &Path, host: &str) -> Self {
+        let echo = ECHO.lines().map(|line| format!("        {line}\n")).collect::<String>();
+        let file = format!(
+            "services:\n  echo:\n    image: python:3.11-slim\n    stop_signal: SIGKILL\n    \
+             x-ingress: {{ host: echo.example, tls: false, port: 80 }}\n    command:\n      - python3\n      \
+             - -c\n      - |\n{echo}"
+        );
+        let own = cluster.compose("echo", &file);
+        cluster.muster_in("h3", &own, &["up"]).success();
+        let address = cluster.address(host);
+        cluster.spawn_in("outside", "socket", folder, &["python3", "-u", "-c", TALK, &address]);
+        Self::await_words(cluster, "said 1");
+        Self { folder: folder.to_owned() }
+    }
+
+    fn await_words(cluster: &Cluster, words: &str) {
+        wait_for("the WebSocket answers", SOON, || {
+            cluster.output_of("outside", "socket").lines().last() == Some(words)
+        });
+    }
+
+    fn still_works(&self, cluster: &Cluster) {
+        std::fs::write(self.folder.join("next"), "").expect("the folder is ours");
+        Self::await_words(cluster, "said 2");
+    }
+}
+
+#[test]
+fn a_service_sleeps_until_somebody_asks_for_it() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let file = r#"services:
+  page:
+    image: python:3.11-slim
+    command: ["python3", "-m", "http.server", "80"]
+    stop_signal: SIGKILL
+    x-ingress: { host: "*", tls: false, port: 80 }
+    x-autoscale:
+      min: 0
+      max: 2
+      requests: 100
+      interval: 1s
+      behavior: { down: { window: 5s } }
+"#;
+    let folder = cluster.compose("idle", file);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let replicas = || cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
+    wait_for("nobody needs it", LATER, || replicas() == 0);
+    let url = format!("http://{}/", cluster.address("h2"));
+    let ended = cluster.exec("outside", &["curl", "-sS", "-m", "60", "-w", "%{http_code}", &url]);
+    assert!(ended.stdout.ends_with("200"), "{ended:?}");
+    let events = cluster.muster("h1", &["events"]).success();
+    assert_eq!(replicas(), 1, "{events}");
+    assert!(events.contains("a request is waiting"), "{events}");
+}
+
+/// Port of the authority.
+const AUTHORITY: u16 = 14_000;
+/// Port on which it publishes its root certificate.
+const ROOT: u16 = 15_000;
+
+/// Starts a certificate authority outside the cluster. It finds every name at `site`.
+fn start_authority(cluster: &Cluster, folder: &Path, site: &str) -> String {
+    let address = cluster.address("outside");
+    let made = rcgen::generate_simple_self_signed([address.clone()]).expect("it is an address");
+    let write = |name: &str, text: String| {
+        std::fs::write(folder.join(name), text).expect("the folder is ours");
+    };
+    write("cert.pem", made.cert.pem());
+    write("key.pem", made.signing_key.serialize_pem());
+    let config = serde_json::json!({"pebble": {
+        "listenAddress": format!("0.0.0.0:{AUTHORITY}"),
+        "managementListenAddress": format!("0.0.0.0:{ROOT}"),
+        "certificate": "cert.pem",
+        "privateKey": "key.pem",
+        "httpPort": 80,
+        "tlsPort": 443,
+        "ocspResponderURL": "",
+        "externalAccountBindingRequired": false,
+    }});
+    write("pebble.json", config.to_string());
+    let dns = [
+        "pebble-challtestsrv",
+        "-defaultIPv6",
+        "",
+        "-defaultIPv4",
+        site,
+        "-dns01",
+        ":8053",
+        "-http01",
+        "",
+        "-https01",
+        "",
+        "-tlsalpn01",
+        "",
+    ];
+    cluster.spawn_in("outside", "dns", folder, &dns);
+    let pebble = [
+        "env",
+        "PEBBLE_VA_NOSLEEP=1",
+        "pebble",
+        "-config",
+        "pebble.json",
+        "-dnsserver",
+        "127.0.0.1:8053",
+    ];
+    cluster.spawn_in("outside", "pebble", folder, &pebble);
+    let root = format!("https://{address}:{ROOT}/roots/0");
+    wait_for("the authority is ready", SOON, || {
+        let ended = cluster.exec("outside", &["curl", "-sk", "-m", "5", &root]);
+        write("ca.pem", ended.stdout.clone() + "\n");
+        ended.stdout.contains("BEGIN CERTIFICATE")
+    });
+    format!("https://{address}:{AUTHORITY}/dir")
+}
+
+#[test]
+fn an_authority_certifies_the_example_whichever_host_it_asks() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["python:3.11-slim"]);
+    let folder = cluster.folder("authority");
+    let directory = start_authority(&cluster, &folder, &cluster.address("h3"));
+    let sites = example("web-addresses");
+    cluster.shell("h1", &sites, "DOMAIN=public.org MUSTER up").success();
+    let set = [
+        "ingress",
+        "set",
+        "--email",
+        "a@public.org",
+        "--directory",
+        &directory,
+        "--directory-ca",
+        "cert.pem",
+    ];
+    cluster.muster_in("h1", &folder, &set).success();
+    for host in HOSTS {
+        let ask = |url: &str| asked(&cluster, host, &folder, url);
+        wait_for("the host has both certificates", LATER, || {
+            ask("https://hello.public.org/").contains("<h1>Hello from your cluster</h1>")
+                && ask("https://notes.public.org/").ends_with(" 401")
+        });
+        let known = ask("https://guest:guest@notes.public.org/");
+        assert!(known.contains("<h1>Notes</h1>"), "{known}");
+    }
+    let seen = cluster.muster("h2", &["ingress", "ls"]).success();
+    assert!(seen.contains("notes.public.org"), "{seen}");
+}

@@ -1,0 +1,356 @@
+//! Data that is on one host, and commands that are run on another.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use muster::api::PlanPreview;
+
+use crate::support::{Cluster, HOSTS, LATER, SOON, wait_for};
+
+/// Its volumes have no names; the image declares `/own`.
+const DIARY: &str = "services:
+  diary:
+    image: diary:1
+    command: sh -c \"echo PAGE >>/own/pages; echo PAGE >>/data/pages; exec sleep 100000\"
+    volumes: [/data]
+    stop_signal: SIGKILL
+";
+
+/// The volume was created by hand.
+const PHOTOS: &str = "services:
+  photos:
+    image: busybox:1
+    command: sh -c \"cat /photos/*; exec sleep 100000\"
+    volumes: [photos:/photos]
+    stop_signal: SIGKILL
+volumes:
+  photos: { external: true, name: family-photos }
+";
+
+/// Each lab host has its own `/var/lib/muster`, which survives a power cut.
+const FOLDER: &str = "/var/lib/muster/notes";
+
+/// A service that writes to a folder on its host.
+fn notes(colour: &str) -> String {
+    format!(
+        "services:
+  notes:
+    image: busybox:1
+    command: sh -c \"echo {colour} >>/data/starts; exec sleep 100000\"
+    volumes: ['{FOLDER}:/data']
+    stop_signal: SIGKILL
+"
+    )
+}
+
+/// A database whose volume has this key.
+fn diary(volume: &str) -> String {
+    format!(
+        "services:
+  diary:
+    image: busybox:1
+    command: sh -c \"echo once >>/data/starts; exec sleep 100000\"
+    volumes: ['{volume}:/data']
+    stop_signal: SIGKILL
+volumes:
+  {volume}:
+"
+    )
+}
+
+/// A proxy with a file of the project, which serves what another service writes.
+const SHOP: &str = "services:
+  app:
+    image: busybox:1
+    command: sh -c \"echo hello >/static/index.html; exec sleep 100000\"
+    volumes: [static:/static]
+    stop_signal: SIGKILL
+  worker:
+    image: busybox:1
+    command: sleep 100000
+    volumes: [static:/static]
+    stop_signal: SIGKILL
+  proxy:
+    image: busybox:1
+    command: httpd -f -p 80 -c /etc/httpd.conf
+    volumes: ['./httpd.conf:/etc/httpd.conf:ro', 'static:/static:ro']
+    ports: ['8080:80']
+    stop_signal: SIGKILL
+volumes:
+  static:
+";
+
+/// Replicas that share a volume, which has these options.
+fn media(volume: &str) -> String {
+    format!(
+        "services:
+  media:
+    image: busybox:1
+    command: sh -c \"echo once >>/media/starts; exec sleep 100000\"
+    volumes: [media:/media]
+    deploy: {{ replicas: 3 }}
+    stop_signal: SIGKILL
+volumes:
+  media: {{ {volume} }}
+"
+    )
+}
+
+#[test]
+fn services_run_where_their_data_is_whichever_host_is_asked() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["busybox:1"]);
+    an_external_volume_is_found(&cluster);
+    a_changed_service_stays_with_its_folder(&cluster);
+    a_renamed_volume_is_named(&cluster);
+    services_that_share_files_run_on_one_host(&cluster);
+    a_volume_on_a_file_server_ties_nobody_to_a_host(&cluster);
+    a_service_moves_if_several_hosts_mount_its_path(&cluster);
+    nothing_starts_without_the_data_of_a_dead_host(&cluster);
+}
+
+fn an_external_volume_is_found(cluster: &Cluster) {
+    let folder = cluster.compose("photos", PHOTOS);
+    let missing = cluster.muster_in("h1", &folder, &["up"]);
+    assert_eq!(missing.code, 1, "{missing:?}");
+    let words = "the external volume `family-photos`, which does not exist on any host\n  hint: \
+                 create it";
+    assert!(missing.stderr.contains(words), "{missing:?}");
+    cluster.docker("h3", &["volume", "create", "family-photos"]);
+    fill(cluster, "h3", "family-photos");
+    let plan = cluster.muster_in("h1", &folder, &["plan"]);
+    assert_eq!(plan.code, 2, "{plan:?}");
+    assert!(plan.stdout.contains("h3     new; its data `family-photos` is there"), "{plan:?}");
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    assert_eq!(cluster.host_of("photos"), "h3");
+    cluster.muster("h2", &["scale", "-p", "photos", "photos=2"]).success();
+    assert_eq!(cluster.spread(&HOSTS, "photos"), [("h3".to_owned(), 2)].into());
+    cluster.muster("h1", &["down", "-p", "photos"]).success();
+
+    // Nobody can tell which one is meant.
+    cluster.docker("h2", &["volume", "create", "wedding"]);
+    cluster.docker("h3", &["volume", "create", "wedding"]);
+    fill(cluster, "h2", "wedding");
+    fill(cluster, "h3", "wedding");
+    let album = cluster.compose("album", &PHOTOS.replace("family-photos", "wedding"));
+    let unclear = cluster.muster_in("h1", &album, &["up"]);
+    assert_eq!(unclear.code, 1, "{unclear:?}");
+    let words = [
+        "mounts `wedding`, whose content differs between `h2` (last change ",
+        "node.hostname == h3",
+    ];
+    assert!(words.iter().all(|words| unclear.stderr.contains(words)), "{unclear:?}");
+    assert!(cluster.ps("h1", "album").is_none(), "nothing was changed");
+    let chosen = PHOTOS.replace("family-photos", "wedding").replace(
+        "    stop_signal",
+        "    deploy: { placement: { constraints: [node.hostname == h2] } }\n    stop_signal",
+    );
+    cluster.compose("album", &chosen);
+    cluster.muster_in("h1", &album, &["up"]).success();
+    assert_eq!(cluster.host_of("photos"), "h2");
+    cluster.muster("h1", &["down", "-p", "album"]).success();
+}
+
+/// Puts a file into a volume that tells the host.
+fn fill(cluster: &Cluster, host: &str, volume: &str) {
+    let (mount, write) = (format!("{volume}:/files"), format!("echo {host} >/files/1.jpg"));
+    cluster.docker(host, &["run", "--rm", "-v", &mount, "busybox:1", "sh", "-c", &write]);
+}
+
+fn a_changed_service_stays_with_its_folder(cluster: &Cluster) {
+    let folder = cluster.compose("notes", &notes("blue"));
+    cluster.muster_in("h3", &folder, &["up"]).success();
+    cluster.compose("notes", &notes("green"));
+    cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
+    assert_eq!(cluster.host_of("notes"), "h3");
+    let again = cluster.muster_in("h2", &folder, &["plan"]);
+    assert_eq!(again.code, 0, "nothing is to change: {again:?}");
+    cluster.muster("h2", &["rollback", "-p", "notes", "1"]).success();
+    assert_eq!(starts(cluster), "blue\ngreen\nblue\n");
+    assert_ne!(cluster.exec("h1", &["test", "-e", FOLDER]).code, 0, "nothing was created there");
+
+    // Another folder of the same name, where `up` is run.
+    cluster.shell("h1", &folder, &format!("mkdir {FOLDER}; echo old >{FOLDER}/starts")).success();
+    let unclear = cluster.muster_in("h1", &folder, &["up"]);
+    assert_eq!(unclear.code, 1, "{unclear:?}");
+    let words = ["differs between `h1` (last change ", "node.hostname == h3"];
+    assert!(words.iter().all(|words| unclear.stderr.contains(words)), "{unclear:?}");
+    assert_eq!(starts(cluster), "blue\ngreen\nblue\n", "nothing was changed");
+    cluster.exec("h1", &["rm", "-r", FOLDER]).success();
+}
+
+/// What the service wrote into its folder.
+fn starts(cluster: &Cluster) -> String {
+    cluster.exec("h3", &["cat", &format!("{FOLDER}/starts")]).stdout
+}
+
+fn a_renamed_volume_is_named(cluster: &Cluster) {
+    let folder = cluster.compose("diary", &diary("db"));
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let host = cluster.host_of("diary");
+    cluster.compose("diary", &diary("data"));
+    let words = format!(
+        "note: `diary_data` replaces `diary_db` and starts empty; the data of `diary_db` stays on \
+         `{host}`\n  hint: to keep using its data, set `name: diary_db` for the volume `data`\n"
+    );
+    for command in ["plan", "up"] {
+        let ended = cluster.muster_in("h2", &folder, &[command]);
+        assert!(ended.stderr.contains(&words), "{ended:?}");
+    }
+    cluster.muster("h1", &["down", "-p", "diary"]).success();
+}
+
+fn services_that_share_files_run_on_one_host(cluster: &Cluster) {
+    let folder = cluster.compose("shop", SHOP);
+    std::fs::write(folder.join("httpd.conf"), "H:/static\n").expect("the folder is ours");
+    // In the lab's folder, every host would have the project.
+    let on = |host: &str, line: &str| {
+        let copy = "mkdir -p /var/lib/shop && cp * /var/lib/shop && cd /var/lib/shop";
+        cluster.shell(host, &folder, &format!("{copy} && {line}"))
+    };
+    on("h2", "MUSTER up").success();
+    let hosts = ["app", "worker", "proxy"].map(|service| cluster.host_of(service));
+    assert!(hosts.iter().all(|host| *host == hosts[0]), "{hosts:?}");
+    wait_for("the proxy serves the file of the app", SOON, || {
+        cluster.page("h1", 8080).is_some_and(|page| page == "hello\n")
+    });
+    // A copy of the project on another host is the same project.
+    let again = on("h3", "MUSTER plan");
+    assert_eq!(again.code, 0, "nothing is to change: {again:?}");
+    cluster.muster("h1", &["down", "-p", "shop"]).success();
+}
+
+fn a_volume_on_a_file_server_ties_nobody_to_a_host(cluster: &Cluster) {
+    let nfs = "driver: local, driver_opts: { type: nfs, o: 'addr=10.0.0.5,rw', device: ':/media' }";
+    let folder = cluster.compose("media", &media(nfs));
+    let plan = cluster.muster_in("h1", &folder, &["plan", "--json"]);
+    let plan: PlanPreview = serde_json::from_str(&plan.stdout).expect("it is a plan");
+    let replicas = plan.changes.iter().filter(|change| change.subject.starts_with("media/"));
+    let hosts: BTreeSet<&str> = replicas.map(|change| change.host.as_str()).collect();
+    assert_eq!(hosts, HOSTS.into(), "{plan:?}");
+
+    // The kernel of the lab may have no NFS, so a plugin mounts what runs.
+    let server = cluster.folder("server");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/support/nas.py");
+    let socket = "/run/docker/plugins/nfs.sock";
+    for host in HOSTS {
+        let [script, server] = [&script, &server].map(|path| path.to_str().expect("it is plain"));
+        cluster.spawn_in(host, "nas", &folder, &["python3", script, socket, server]);
+        wait_for("the plugin answers", SOON, || {
+            cluster.exec(host, &["test", "-S", socket]).code == 0
+        });
+    }
+    cluster.compose("media", &media("driver: nfs"));
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    assert_eq!(cluster.spread(&HOSTS, "media").len(), 3);
+    let n_starts = || {
+        let text = std::fs::read_to_string(server.join("media_media/starts"));
+        text.unwrap_or_default().lines().count()
+    };
+    assert_eq!(n_starts(), 3, "all write into one file");
+    cluster.muster("h2", &["node", "drain", "h1"]).success();
+    assert_eq!(cluster.spread(&HOSTS[1..], "media").values().sum::<usize>(), 3);
+    assert_eq!(n_starts(), 4, "one moved");
+    cluster.muster("h2", &["node", "activate", "h1"]).success();
+    cluster.muster("h1", &["down", "-p", "media"]).success();
+}
+
+fn a_service_moves_if_several_hosts_mount_its_path(cluster: &Cluster) {
+    const SHARE: &str = "/var/lib/muster/share";
+    let server = cluster.folder("files");
+    let mount = |host: &str| {
+        let server = server.to_str().expect("it is plain");
+        // The lab's kernel may lack NFS, but FUSE can report any file system type.
+        let line = format!("mkdir -p {SHARE} && bindfs -o subtype=sshfs {server} {SHARE}");
+        cluster.exec(host, &["sh", "-c", &line]).success();
+    };
+    mount("h1");
+    mount("h2");
+    let text = notes("one").replace(FOLDER, SHARE).replace("notes", "files");
+    let folder = cluster.compose("files", &text);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    let first = cluster.host_of("files");
+    let other = if first == "h1" { "h2" } else { "h1" };
+    cluster.control(&["kill", &first]);
+    wait_for("it runs on the other host that mounts the path", LATER, || {
+        cluster.spread(&[other], "files").len() == 1
+    });
+    let starts = std::fs::read_to_string(server.join("starts")).expect("it has written it");
+    assert_eq!(starts, "one\none\n", "with the same files");
+    cluster.muster(other, &["down", "-p", "files"]).success();
+    cluster.control(&["boot", &first]);
+    cluster.start_agent(&first);
+    cluster.await_alive(other, 3);
+}
+
+/// Goes on with what [`a_changed_service_stays_with_its_folder`] left.
+fn nothing_starts_without_the_data_of_a_dead_host(cluster: &Cluster) {
+    cluster.control(&["kill", "h3"]);
+    let folder = cluster.compose("notes", &notes("red"));
+    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    cluster.await_alive("h1", 2);
+    let expected = format!("`{FOLDER}` is on `h3`, which does not respond");
+    wait_for("it is said where the data is", LATER, || {
+        let replicas = cluster.ps("h1", "notes").map(|app| app.replicas).unwrap_or_default();
+        replicas.into_iter().any(|replica| replica.reason.as_ref() == Some(&expected))
+    });
+    let album = cluster.compose("album", &PHOTOS.replace("family-photos", "holidays"));
+    let missing = cluster.muster_in("h1", &album, &["plan"]);
+    assert_eq!(missing.code, 1, "{missing:?}");
+    assert!(missing.stderr.contains("`h3` did not respond and may have it"), "{missing:?}");
+    // What can start does, and it is said what is not known.
+    let diary = cluster.compose("journal", &diary("db"));
+    let ended = cluster.muster_in("h1", &diary, &["up"]);
+    let words =
+        "`journal_db` is not on any host that responded, and starts empty; `h3` did not respond";
+    assert!(ended.code == 0 && ended.stderr.contains(words), "{ended:?}");
+    assert_eq!(cluster.spread(&["h1", "h2"], "notes").len(), 0);
+
+    // It is back with its data.
+    cluster.control(&["boot", "h3"]);
+    cluster.start_agent("h3");
+    wait_for("the new version runs with the data", LATER, || {
+        let starts = starts(cluster);
+        starts.starts_with("blue\ngreen\nblue\n") && starts.ends_with("red\n")
+    });
+    wait_for("it runs there alone", SOON, || cluster.spread(&HOSTS, "notes").len() == 1);
+}
+
+#[test]
+fn data_in_volumes_without_a_name_outlives_its_container() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.folder("diary");
+    let write = |name: &str, text: &str| {
+        std::fs::write(folder.join(name), text).expect("the folder is ours");
+    };
+    write("Dockerfile", "FROM busybox:1\nVOLUME /own\n");
+    cluster.exec_in("h1", &folder, &["docker", "build", "-q", "-t", "diary:1", "."]).success();
+    let pages = |expected: &str| {
+        let [there, other] = cluster.sides_of("diary");
+        let container = &cluster.containers(&there, "diary")[0];
+        for path in ["/own/pages", "/data/pages"] {
+            let text = cluster.docker(&there, &["exec", container, "cat", path]);
+            assert_eq!(text.replace('\n', " "), expected, "{path}");
+        }
+        assert_eq!(cluster.docker(&other, &["volume", "ls", "-q"]), "");
+    };
+    let muster = |arguments: &[&str]| cluster.muster_in("h1", &folder, arguments).success();
+    for (page, expected) in [("one", "one"), ("two", "one two")] {
+        write("compose.yaml", &DIARY.replace("PAGE", page));
+        muster(&["up", "--wait"]);
+        pages(expected);
+    }
+    muster(&["up", "--wait", "--force-recreate"]);
+    pages("one two two");
+    let drain = ["node", "drain", "--dry-run", &cluster.host_of("diary")];
+    let warning = cluster.muster("h1", &drain).stderr;
+    assert!(warning.contains("loses the data in its volumes without a name"), "{warning}");
+    muster(&["rm", "-fs"]);
+    muster(&["up"]);
+    pages("two");
+    muster(&["down"]);
+    wait_for("the volumes are gone", SOON, || {
+        HOSTS[..2].iter().all(|host| cluster.docker(host, &["volume", "ls", "-q"]).is_empty())
+    });
+}

@@ -1,0 +1,86 @@
+//! Moves volumes to another host while a client writes to the database in them.
+
+use std::path::Path;
+
+use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+
+pub(crate) const DATABASE: &str = "services:
+  db:
+    image: postgres:15
+    environment: { POSTGRES_PASSWORD: secret }
+    volumes: ['data:/var/lib/postgresql/data']
+    healthcheck: { test: [CMD, pg_isready, -U, postgres], interval: 1s, retries: 30 }
+volumes:
+  data:
+";
+/// Inserts numbers until the file `stop` exists, and records those that the database has confirmed.
+pub(crate) const WRITER: &str = "i=0; while [ ! -e stop ] && [ $i -lt 100000 ]; do i=$((i + 1)); \
+    if MUSTER exec -T db psql -qU postgres -c \"INSERT INTO log VALUES ($i)\" >/dev/null 2>&1; \
+    then echo $i >>confirmed; fi; done";
+
+/// Runs SQL in the database and returns the result.
+pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {
+    let command = ["exec", "-T", "db", "psql", "-AtqU", "postgres", "-c", text];
+    cluster.muster_in("h1", folder, &command).success()
+}
+
+/// Returns the numbers that the database has confirmed to [`WRITER`].
+pub(crate) fn confirmed(folder: &Path) -> Vec<u32> {
+    let text = std::fs::read_to_string(folder.join("confirmed")).unwrap_or_default();
+    // The last line may be incomplete.
+    let lines = text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+    lines.map(|line| line.parse().expect("a number")).collect()
+}
+
+#[test]
+fn a_database_moves_with_everything_it_has_confirmed() {
+    let cluster = Cluster::form(2);
+    cluster.load("h1", &["postgres:15"]);
+    let folder = cluster.compose("shop", DATABASE);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    sql(&cluster, &folder, "CREATE TABLE log (n integer)");
+    sql(&cluster, &folder, "CREATE TABLE ballast AS SELECT generate_series(1, 200000) AS n");
+    let writer = WRITER.replace("MUSTER", MUSTER);
+    cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
+    wait_for("the first write", SOON, || folder.join("confirmed").exists());
+
+    let [from, to] = cluster.sides_of("db");
+    cluster.muster("h1", &["node", "drain", &to]).success();
+    let refused = cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &to]);
+    assert!(refused.stderr.contains("`db` cannot run on host"), "{refused:?}");
+    assert_eq!(cluster.host_of("db"), from);
+    cluster.muster("h1", &["node", "activate", &to]).success();
+    cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &to]).success();
+    assert_eq!(cluster.host_of("db"), to);
+    let list = cluster.muster("h1", &["volume", "ls"]).success();
+    assert!(list.contains(&format!("old copy; `{to}` has the current one")), "{list}");
+
+    let before = confirmed(&folder).len();
+    wait_for("more writes", LATER, || confirmed(&folder).len() > before + 5);
+    let refused = cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &from]);
+    assert!(refused.stderr.contains("already has a volume"), "{refused:?}");
+    let back = ["volume", "mv", "--replace", "shop_data", &from];
+    cluster.muster_in("h1", &folder, &back).success();
+    assert_eq!(cluster.host_of("db"), from);
+
+    std::fs::write(folder.join("stop"), "").expect("the folder is ours");
+    wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
+    let confirmed = confirmed(&folder);
+    assert!(confirmed.len() > 10, "{confirmed:?}");
+    let there = sql(&cluster, &folder, "SELECT n FROM log");
+    let there: Vec<u32> = there.lines().map(|line| line.parse().expect("a number")).collect();
+    let lost: Vec<_> = confirmed.iter().filter(|n| !there.contains(n)).collect();
+    assert!(lost.is_empty(), "{lost:?} of {} are lost", confirmed.len());
+    assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
+
+    let remove = ["volume", "rm", "-y", "--host", &to, "shop_data"];
+    cluster.muster("h1", &remove).success();
+    let left = cluster.docker(&to, &["volume", "ls", "-q"]);
+    assert!(!left.contains("shop_data"), "{left}");
+    let refused = cluster.muster("h1", &["volume", "rm", "-y", "shop_data"]);
+    assert!(refused.stderr.contains("uses it"), "{refused:?}");
+
+    cluster.muster("h1", &["node", "drain", "--with-volumes", &from]).success();
+    assert_eq!(cluster.host_of("db"), to);
+    assert_eq!(sql(&cluster, &folder, "SELECT count(*) FROM ballast"), "200000");
+}

@@ -1,0 +1,178 @@
+//! Backs up to real servers outside the cluster: SFTP, S3 and REST. Each keeps a volume whose host is lost, and says what
+//! is wrong.
+
+use std::path::{Path, PathBuf};
+
+use crate::support::{Cluster, LATER, SOON, fetch, wait_for};
+use crate::volumes::snapshots::{RESTIC, run};
+
+/// Has `rclone serve s3`, which that of the distribution lacks.
+const RCLONE: &str = "rclone=1.73.3";
+const FILE: &str = "services:
+  store:
+    image: busybox:1
+    command: [sleep, '1000000']
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+volumes:
+  data:
+";
+/// Options of each new repository.
+const NEW: &str = "--password-file pass --no-schedule --keep-last 1";
+
+/// Starts the app on a cluster of three hosts.
+fn begin() -> (Cluster, PathBuf) {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let folder = cluster.compose("shop", FILE);
+    run(&cluster, &folder, "echo 'a b c' >pass && echo other >wrong && MUSTER up");
+    (cluster, folder)
+}
+
+/// Runs a line that must fail with these words.
+#[track_caller]
+fn fails(cluster: &Cluster, folder: &Path, line: &str, words: &str) {
+    let ended = cluster.shell("h1", folder, line);
+    assert!(ended.code != 0 && ended.stderr.contains(words), "{line}: {ended:?}");
+}
+
+/// Backs up a volume, changes it, and restores it on another host after it was deleted.
+#[track_caller]
+fn keeps_a_volume(cluster: &Cluster, folder: &Path) {
+    let muster = |line: &str| run(cluster, folder, &format!("MUSTER {line}"));
+    let in_volume = |line: &str| muster(&format!("exec -T store sh -c 'cd /data; {line}'"));
+    in_volume("head -c 3000000 /dev/urandom >bytes; echo one >file; chown 12:34 file");
+    muster("backup run");
+    let first = muster("backup ls -q");
+    in_volume("echo two >file; mkdir -p new; ln -sf ../file new/link");
+    let content = in_volume("md5sum bytes file new/link; stat -c %u:%g file");
+    muster("backup run");
+    let second = muster("backup ls -q");
+    assert!(second.lines().count() == 1 && second != first, "the newest alone: {second}");
+    muster("backup check");
+
+    let lost = cluster.host_of("store");
+    muster("down -v");
+    muster(&format!("node drain {lost}"));
+    muster("up");
+    assert_ne!(cluster.host_of("store"), lost);
+    assert_eq!(in_volume("ls"), "");
+    muster("restore -y");
+    cluster.await_settled("h1", "shop");
+    assert_eq!(in_volume("md5sum bytes file new/link; stat -c %u:%g file"), content);
+    muster(&format!("node activate {lost}"));
+}
+
+/// Waits until a server outside the cluster listens on a port.
+fn await_port(cluster: &Cluster, port: u16) {
+    let look = format!("ss -Hltn 'sport = :{port}' | grep -q .");
+    wait_for("the server listens", SOON, || {
+        cluster.exec("outside", &["sh", "-c", &look]).code == 0
+    });
+}
+
+/// Its disk has room for one backup. Nothing of it is in folders of the machine.
+const SSHD: &str = "set -e
+    mount -t tmpfs tmpfs /run
+    mkdir /run/sshd disk
+    mount -t tmpfs -o size=16m tmpfs disk
+    echo 'root:*:19000::::::' >shadow
+    mount --bind shadow /etc/shadow
+    exec /usr/sbin/sshd -D -e -f /dev/null -p 2222 -o HostKey=$PWD/server -o PidFile=none \
+      -o AuthorizedKeysFile=$PWD/key.pub -o StrictModes=no -o UsePAM=no \
+      -o 'Subsystem=sftp internal-sftp'";
+
+#[test]
+fn an_sftp_server_keeps_backups() {
+    let (cluster, folder) = begin();
+    let keys = "for key in server key other; do ssh-keygen -q -t ed25519 -N '' -f $key; done";
+    run(&cluster, &folder, keys);
+    cluster.spawn_in("outside", "sshd", &folder, &["unshare", "--mount", "sh", "-c", SSHD]);
+    await_port(&cluster, 2222);
+    let address = cluster.address("outside");
+    let set = format!("MUSTER backup set sftp://root@{address}:2222/$PWD/disk/repository");
+    let fails = |line: &str, words: &str| fails(&cluster, &folder, line, words);
+    fails(&format!("{set} {NEW}"), "the server of the repository denied access");
+    fails(&format!("{set} {NEW} --ssh-key other"), "the server of the repository denied access");
+    run(&cluster, &folder, &format!("{set} {NEW} --ssh-key key"));
+    keeps_a_volume(&cluster, &folder);
+
+    fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
+    run(&cluster, &folder, &format!("echo \"[{address}]:2222 $(cat other.pub)\" >known"));
+    fails(&format!("{set} --known-hosts known"), "has an unexpected SSH host key");
+    run(&cluster, &folder, &format!("ssh-keyscan -p 2222 {address} >known 2>/dev/null"));
+    run(&cluster, &folder, &format!("{set} --known-hosts known"));
+
+    let write = "MUSTER exec -T store sh -c 'head -c 30000000 /dev/urandom >/data/much'";
+    run(&cluster, &folder, write);
+    fails("MUSTER backup run", "the disk of the repository is full");
+    run(&cluster, &folder, "MUSTER exec -T store rm /data/much && MUSTER backup run");
+    cluster.control(&["stop", "outside", "sshd"]);
+    fails("MUSTER backup run", "cannot reach the server of the repository");
+    fails("MUSTER restore -y", "cannot reach the server of the repository");
+    wait_for("the service still runs", LATER, || {
+        !cluster.containers(&cluster.host_of("store"), "store").is_empty()
+    });
+}
+
+#[test]
+fn s3_and_rest_servers_keep_backups() {
+    let Some(rclone) = fetch(RCLONE) else { return };
+    let (cluster, folder) = begin();
+    let address = cluster.address("outside");
+    // Certificates for the server and the client.
+    let make = |name: &str| {
+        let line = format!(
+            "openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN={name} -addext \
+             subjectAltName=IP:{address} -keyout {name}.key -out {name}.pem 2>/dev/null && cat \
+             {name}.pem {name}.key >{name}.both"
+        );
+        run(&cluster, &folder, &line);
+    };
+    make("server");
+    make("client");
+    let serve = |name: &str, port: u16, options: &str| {
+        let line = format!(
+            "mkdir -p {name} && exec {rclone} serve {name} {name} --addr {address}:{port} --cert \
+             server.pem --key server.key {options}"
+        );
+        cluster.spawn_in("outside", name, &folder, &["sh", "-c", &line]);
+        await_port(&cluster, port);
+    };
+    let fails = |line: &str, words: &str| fails(&cluster, &folder, line, words);
+    let denied = "the server of the repository denied access";
+
+    let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it";
+    serve("s3", 9000, keys_of_server);
+    let set = format!("MUSTER backup set s3:https://{address}:9000/bucket --cacert server.pem");
+    let keys = |secret: &str, file: &str| {
+        let line = format!(
+            "printf 'AWS_ACCESS_KEY_ID=the-access-key\nAWS_SECRET_ACCESS_KEY={secret}\n' >{file}"
+        );
+        run(&cluster, &folder, &line);
+    };
+    keys("the-secret-key-of-it", "keys");
+    keys("another-secret-key", "guessed");
+    fails(&format!("{set} {NEW} --env-file guessed"), denied);
+    run(&cluster, &folder, &format!("{set} {NEW} --env-file keys"));
+    keeps_a_volume(&cluster, &folder);
+    fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
+    cluster.control(&["stop", "outside", "s3"]);
+    run(&cluster, &folder, "rm -r s3/bucket");
+    serve("s3", 9000, keys_of_server);
+    fails("MUSTER backup run", "there is no repository at this place");
+    cluster.control(&["stop", "outside", "s3"]);
+    fails("MUSTER backup ls", "cannot reach the server of the repository");
+
+    serve("restic", 8000, "--user me --pass word --client-ca client.pem");
+    let set = format!("MUSTER backup set rest:https://{address}:8000/ {NEW} --env-file user");
+    run(&cluster, &folder, "printf 'RESTIC_REST_USERNAME=me\nRESTIC_REST_PASSWORD=no\n' >user");
+    fails(&set, "the certificate of the repository's server is not trusted");
+    let set = format!("{set} --cacert server.pem");
+    fails(&set, "the server of the repository requires a certificate");
+    let set = format!("{set} --tls-client-cert client.both");
+    fails(&set, denied);
+    run(&cluster, &folder, "sed -i s/=no/=word/ user");
+    run(&cluster, &folder, &set);
+    keeps_a_volume(&cluster, &folder);
+}

@@ -1,0 +1,223 @@
+//! Backs up volumes with restic into a folder that all hosts share, and restores them.
+
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use muster::api::Liveness;
+use muster::model::Phase;
+
+use crate::apps::databases::{self, await_value, members, write};
+use crate::support::{Cluster, HOSTS, LATER, MUSTER, SOON, example, wait_for};
+use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
+
+pub(crate) const RESTIC: &str = "restic/restic:0.18.1";
+
+/// Runs a line for the shell on the first host, in the app's folder.
+#[track_caller]
+pub(crate) fn run(cluster: &Cluster, folder: &Path, line: &str) -> String {
+    cluster.shell("h1", folder, line).success()
+}
+
+/// Starts an app, and sets up its backups with these options.
+fn begin(cluster: &Cluster, file: &str, options: &str) -> PathBuf {
+    let folder = cluster.compose("shop", file);
+    run(cluster, &folder, "mkdir nas && echo 'a b c' >pass && MUSTER up");
+    let set = "MUSTER backup set \"$PWD/nas\" --password-file pass";
+    run(cluster, &folder, &format!("{set} {options}"));
+    folder
+}
+
+#[test]
+fn a_new_cluster_gets_the_data_of_a_lost_one() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["postgres:15"]);
+    cluster.load("h1", &[RESTIC]);
+    let folder = begin(&cluster, DATABASE, "--no-schedule");
+    sql(&cluster, &folder, "CREATE TABLE log (n integer)");
+    let writer = WRITER.replace("MUSTER", MUSTER);
+    cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
+    wait_for("some writes", LATER, || confirmed(&folder).len() > 10);
+
+    let before = confirmed(&folder);
+    let table = cluster.muster("h2", &["backup", "run"]).success();
+    assert!(table.contains("shop_data"), "{table}");
+    let after = confirmed(&folder).len();
+    wait_for("more writes", LATER, || confirmed(&folder).len() > after + 5);
+    run(&cluster, &folder, "touch stop");
+    wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
+    run(&cluster, &folder, "MUSTER cluster backup save.age --passphrase-file pass");
+
+    // New disks and engines with the addresses of the old ones.
+    cluster.control(&["down"]);
+    cluster.control(&["up", "2"]);
+    ["h1", "h2"].iter().for_each(|host| cluster.start_agent(host));
+    cluster.load_everywhere(&["postgres:15", RESTIC]);
+    run(&cluster, &folder, "MUSTER cluster restore save.age -y --passphrase-file pass");
+    let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
+    for node in lost {
+        cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
+    }
+    cluster.await_settled("h1", "shop");
+    let unasked = cluster.shell("h1", &folder, "MUSTER restore");
+    assert!(unasked.stderr.contains("will be deleted"), "{unasked:?}");
+    run(&cluster, &folder, "MUSTER restore -y");
+    cluster.await_settled("h1", "shop");
+    let there = sql(&cluster, &folder, "SELECT n FROM log");
+    let there: Vec<u32> = there.lines().map(|line| line.parse().expect("a number")).collect();
+    let lost: Vec<_> = before.iter().filter(|n| !there.contains(n)).collect();
+    assert!(lost.is_empty(), "{lost:?} of {} are lost", before.len());
+    run(&cluster, &folder, "MUSTER backup check");
+}
+
+const DUMPED: &str = "services:
+  store:
+    image: busybox:1
+    command: [sleep, '1000000']
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+    x-backup: { before: 'echo dumped >/data/dump', after: 'rm /data/dump', exclude: /cache }
+volumes:
+  data:
+";
+
+#[test]
+fn scheduled_backups_run_commands_and_replace_old_ones() {
+    let cluster = Cluster::form(1);
+    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let folder = begin(&cluster, DUMPED, "--keep-last 1 --schedule '*/5 * * * * *'");
+    let in_volume = |line: &str| {
+        run(&cluster, &folder, &format!("MUSTER exec -T store sh -c 'cd /data; {line}'"))
+    };
+    in_volume("mkdir cache; touch cache/a b");
+    let list = || cluster.muster("h1", &["backup", "ls", "-q"]).stdout;
+    wait_for("the first backup", LATER, || !list().is_empty());
+    let first = list();
+    wait_for("a newer one alone", LATER, || {
+        let now = list();
+        now.lines().count() == 1 && !first.contains(&now)
+    });
+    run(&cluster, &folder, "MUSTER backup set \"$PWD/nas\" --no-schedule && MUSTER backup run");
+    in_volume("rm b; touch c");
+    run(&cluster, &folder, "MUSTER restore -y");
+    cluster.await_settled("h1", "shop");
+    assert_eq!(in_volume("ls"), "b\ndump");
+}
+
+const STUBBORN: &str = "services:
+  store:
+    image: busybox:1
+    command: [sh, -c, 'echo started >>/data/log; exec sleep 1000000']
+    volumes: ['data:/data']
+volumes:
+  data:
+";
+
+#[test]
+fn after_a_power_cut_during_a_backup_the_service_runs_again() {
+    let cluster = Cluster::form(1);
+    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let folder = begin(&cluster, STUBBORN, "--no-schedule");
+    cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
+    // It ignores the signal, so Docker waits for ten seconds.
+    wait_for("the service is being stopped", LATER, || {
+        let replicas = cluster.ps("h1", "shop").map(|app| app.replicas).unwrap_or_default();
+        replicas.iter().any(|one| one.phase == Some(Phase::Stopping))
+    });
+    let volumes = || cluster.docker("h1", &["volume", "ls", "-q"]);
+    assert!(volumes().contains("shop_data.backup"), "{}", volumes());
+    cluster.control(&["kill", "h1"]);
+    cluster.control(&["boot", "h1"]);
+    cluster.start_agent("h1");
+    wait_for("it runs again", LATER, || cluster.containers("h1", "store").len() == 1);
+    wait_for("the copy is gone", LATER, || volumes() == "shop_data");
+    assert_eq!(run(&cluster, &folder, "MUSTER exec -T store cat /data/log"), "started\nstarted");
+    run(&cluster, &folder, "MUSTER backup run");
+}
+
+/// Returns the seconds since 1970.
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs()
+}
+
+/// Returns when the database member on each host was stopped and restarted, in nanoseconds.
+fn stops(cluster: &Cluster, since: u64) -> Vec<(u64, u64)> {
+    let (since, until) = (since.to_string(), (now() + 1).to_string());
+    let events = ["events", "--since", &since, "--until", &until, "--format", "{{.TimeNano}}"];
+    let filters = ["label=muster.service=etcd", "event=die", "event=start"];
+    let filters = filters.iter().flat_map(|filter| ["--filter", filter]);
+    let command: Vec<&str> = events.into_iter().chain(filters).collect();
+    let of = |host: &&str| {
+        let text = cluster.docker(host, &command);
+        let times: Vec<u64> = text.lines().map(|line| line.parse().expect("a time")).collect();
+        let [stopped, started] = times[..] else { panic!("{host}: {text}") };
+        (stopped, started)
+    };
+    HOSTS.iter().map(of).collect()
+}
+
+#[test]
+fn a_clustered_database_is_copied_at_one_moment_and_continues_on_new_hosts() {
+    let cluster = Cluster::form(3);
+    let images = [databases::IMAGE, RESTIC];
+    cluster.load_everywhere(&images);
+    let folder = cluster.folder("backups");
+    run(&cluster, &folder, "mkdir nas && echo 'a b c' >pass");
+    let set = "MUSTER backup set \"$PWD/nas\" --password-file pass --no-schedule";
+    run(&cluster, &folder, set);
+    let up = || {
+        cluster.muster_in("h1", &example(databases::APP), &["up"]).success();
+        members(&cluster, databases::APP, 3)
+    };
+    let first = up();
+    write(&cluster, &first[&1], "colour", "blue");
+    let began = now();
+    let saved = run(&cluster, &folder, "MUSTER backup run");
+    for n in 1..=3 {
+        assert!(saved.contains(&format!("etcd-data-{n} ")), "{saved}");
+    }
+    let stops = stops(&cluster, began);
+    let (last, first) = (stops.iter().map(|one| one.0).max(), stops.iter().map(|one| one.1).min());
+    assert!(last < first, "all members were stopped at one moment: {stops:?}");
+
+    write(&cluster, &members(&cluster, databases::APP, 3)[&1], "colour", "red");
+    let restore = format!("MUSTER restore -y {}", databases::APP);
+    run(&cluster, &folder, &restore);
+    members(&cluster, databases::APP, 3)
+        .values()
+        .for_each(|member| await_value(&cluster, member, "colour", "blue"));
+
+    // New disks and engines, and a new cluster.
+    cluster.control(&["down"]);
+    cluster.control(&["up", "3"]);
+    HOSTS.iter().for_each(|host| cluster.start_agent(host));
+    cluster.gather(&[]);
+    cluster.load_everywhere(&images);
+    run(&cluster, &folder, set);
+    up();
+    run(&cluster, &folder, &restore);
+    members(&cluster, databases::APP, 3)
+        .values()
+        .for_each(|member| await_value(&cluster, member, "colour", "blue"));
+}
+
+#[test]
+fn clusters_that_share_a_repository_keep_their_own_backups() {
+    let cluster = Cluster::agents(2);
+    let folder = cluster.compose("shop", STUBBORN);
+    run(&cluster, &folder, "mkdir nas && echo 'a b c' >pass");
+    let on = |host: &str, line: &str| cluster.shell(host, &folder, line).success();
+    for host in ["h1", "h2"] {
+        cluster.load(host, &["busybox:1", RESTIC]);
+        let set = "MUSTER backup set \"$PWD/nas\" --password-file pass --no-schedule --keep-last 1";
+        on(host, &format!("MUSTER init && {set} && MUSTER up"));
+        on(host, &format!("MUSTER exec -T store sh -c 'echo {host} >/data/host'"));
+    }
+    // The second backup replaces the first one of the same cluster.
+    for host in ["h1", "h2", "h1", "h2"] {
+        on(host, "MUSTER backup run");
+    }
+    assert_eq!(on("h1", "MUSTER backup ls -q").lines().count(), 2);
+    on("h1", "MUSTER restore -y");
+    cluster.await_settled("h1", "shop");
+    assert_eq!(on("h1", "MUSTER exec -T store cat /data/host"), "h1", "that of h2 is newer");
+}

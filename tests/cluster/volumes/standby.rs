@@ -1,0 +1,174 @@
+//! Lets volumes continue from standby copies on other hosts.
+
+use std::path::Path;
+
+use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
+
+/// A service with large files.
+const FILES: &str = "services:
+  files:
+    image: busybox:1
+    command: sleep 1d
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+volumes:
+  data:
+    x-standby: {every: 10s, failover: auto}
+";
+
+/// Stalls a transfer after 20 MB. Probes between the agents are small, and still arrive.
+const STALL: &str = "table netdev stall { chain arriving {
+    type filter hook ingress device eth0 priority 0; meta length > 1000 quota over 20 mbytes drop; }; }";
+
+/// What a host logged about an update of a copy.
+#[derive(Debug)]
+struct Round {
+    /// Received bytes.
+    sent: u64,
+    /// Time for which services were paused, in milliseconds.
+    paused: u64,
+}
+
+/// Returns all updates of copies on these hosts.
+fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<Round> {
+    let logs = hosts.iter().map(|host| cluster.output_of(host, "agent"));
+    let lines: Vec<String> =
+        logs.flat_map(|log| log.lines().map(str::to_owned).collect::<Vec<_>>()).collect();
+    let updates = lines.iter().filter(|line| line.contains("updated a standby copy"));
+    let number = |line: &str, name: &str| {
+        let value = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+        value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no `{name}`: {line}"))
+    };
+    updates
+        .map(|line| Round { sent: number(line, "sent"), paused: number(line, "paused_ms") })
+        .collect()
+}
+
+/// Waits until a copy was updated whose update began after this call.
+#[track_caller]
+fn await_round(cluster: &Cluster, hosts: &[&str]) {
+    let before = rounds(cluster, hosts).len();
+    // One may be running.
+    wait_for("two updates of the copy", LATER, || rounds(cluster, hosts).len() >= before + 2);
+}
+
+/// Returns the numbers in the database that runs in a container.
+fn rows(text: &str) -> Vec<u32> {
+    text.lines().map(|line| line.parse().expect("a number")).collect()
+}
+
+#[track_caller]
+fn assert_has_all(found: &[u32], expected: &[u32]) {
+    let lost: Vec<_> = expected.iter().filter(|n| !found.contains(n)).collect();
+    assert!(lost.is_empty(), "{lost:?} of {} are lost", expected.len());
+}
+
+#[test]
+fn a_database_continues_from_its_copy_when_its_host_has_failed() {
+    let cluster = Cluster::form(3);
+    cluster.load_everywhere(&["postgres:15"]);
+    let text =
+        DATABASE.replace("  data:\n", "  data:\n    x-standby: {every: 10s, failover: auto}\n");
+    let folder = cluster.compose("shop", &text);
+    cluster.muster_in("h1", &folder, &["up"]).success();
+    if cluster.host_of("db") == "h1" {
+        // Commands run on the first host.
+        cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", "h2"]).success();
+    }
+    let lost = cluster.host_of("db");
+    let others: Vec<&str> = ["h1", "h2", "h3"].into_iter().filter(|host| *host != lost).collect();
+    sql(&cluster, &folder, "CREATE TABLE log (n integer)");
+    let writer = WRITER.replace("MUSTER", MUSTER);
+    cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
+    wait_for("some writes", LATER, || confirmed(&folder).len() > 10);
+
+    let copied = confirmed(&folder);
+    await_round(&cluster, &others);
+    let paused = rounds(&cluster, &others).iter().map(|round| round.paused).max();
+    println!("standby_database_paused_ms {}", paused.expect("there are some"));
+    cluster.control(&["kill", &lost]);
+    let written = confirmed(&folder);
+    wait_for("the database runs on another host", 2 * LATER, || {
+        cluster.spread(&others, "db").len() == 1
+    });
+    wait_for("more writes", LATER, || confirmed(&folder).len() > written.len() + 5);
+    std::fs::write(folder.join("stop"), "").expect("the folder is ours");
+    wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
+    assert_has_all(&rows(&sql(&cluster, &folder, "SELECT n FROM log")), &copied);
+    let events = cluster.muster("h1", &["events"]).success();
+    assert!(events.contains("volume `shop_data` continues on"), "{events}");
+
+    cluster.control(&["boot", &lost]);
+    cluster.start_agent(&lost);
+    let mut aside = String::new();
+    wait_for("the old data is put aside", LATER, || {
+        let all = cluster.docker(&lost, &["volume", "ls", "-q"]);
+        aside =
+            all.lines().find(|name| name.starts_with("shop_data.old-")).unwrap_or("").to_owned();
+        !aside.is_empty()
+    });
+    assert_eq!(cluster.spread(&[&lost], "db").len(), 0);
+    let list = cluster.muster("h1", &["volume", "ls"]).success();
+    assert!(list.contains("old data, replaced by a standby copy"), "{list}");
+    let mount = format!("{aside}:/var/lib/postgresql/data");
+    cluster.docker(&lost, &["run", "-d", "--name", "old", "-v", &mount, "postgres:15"]);
+    let select = ["docker", "exec", "old", "psql", "-AtqU", "postgres", "-c", "SELECT n FROM log"];
+    wait_for("the old data can be read", LATER, || cluster.exec(&lost, &select).code == 0);
+    assert_has_all(&rows(&cluster.exec(&lost, &select).success()), &written);
+}
+
+#[test]
+fn a_copy_stays_usable_when_its_update_is_interrupted() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let folder = cluster.compose("shop", FILES);
+    let ended = cluster.muster_in("h1", &folder, &["up"]);
+    assert!(ended.code == 0 && ended.stderr.contains("muster volume promote"), "{ended:?}");
+    let [lost, here] = cluster.sides_of("files");
+    let run = |host: &str, line: &str| {
+        let id = cluster.containers(host, "files").remove(0);
+        cluster.docker(host, &["exec", &id, "sh", "-c", line])
+    };
+    run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=60");
+    await_round(&cluster, &[&here]);
+    measure(&cluster, &here, || {
+        run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=10 seek=20 conv=notrunc");
+    });
+    let sum = run(&lost, "md5sum /data/all");
+    let promote = ["volume", "promote", "-y", "shop_data"];
+    let refused = cluster.muster(&here, &promote);
+    assert!(refused.stderr.contains("and responds"), "{refused:?}");
+
+    await_round(&cluster, &[&here]);
+    let before = rounds(&cluster, &[&here]).len();
+    cluster.exec(&here, &["nft", STALL]).success();
+    run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=50 conv=notrunc");
+    let path = ["volume", "inspect", "-f", "{{.Mountpoint}}", "shop_data.standby"];
+    let path = cluster.docker(&here, &path);
+    let journal = Path::new(path.trim()).with_file_name("muster-journal");
+    let size =
+        format!("until [ $(du -sm {} | cut -f1) -gt 5 ]; do sleep .2; done", journal.display());
+    cluster.exec(&here, &["timeout", "60", "sh", "-c", &size]).success();
+    cluster.control(&["kill", &lost]);
+    assert_eq!(rounds(&cluster, &[&here]).len(), before, "the update was not interrupted");
+
+    wait_for("the other host is missed", LATER, || {
+        cluster.muster(&here, &["volume", "promote", "--dry-run", "shop_data"]).code == 0
+    });
+    cluster.muster(&here, &promote).success();
+    wait_for("the service runs here", LATER, || cluster.spread(&[&here], "files").len() == 1);
+    assert_eq!(run(&here, "md5sum /data/all"), sum);
+}
+
+/// Prints what updates of a copy cost after some changes of 50 MB.
+fn measure(cluster: &Cluster, host: &str, change: impl FnOnce()) {
+    let before = rounds(cluster, &[host]).len();
+    change();
+    await_round(cluster, &[host]);
+    let rounds = rounds(cluster, &[host]);
+    let sent: u64 = rounds[before..].iter().map(|round| round.sent).sum();
+    let paused = rounds[before..].iter().map(|round| round.paused).max().unwrap_or_default();
+    println!("standby_round_sent_bytes {sent}\nstandby_round_paused_ms {paused}");
+    assert!((10_000_000..12_000_000).contains(&sent), "{rounds:?}");
+}
