@@ -327,28 +327,7 @@ impl Backend for FakeBackend {
     }
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
-        let mut state = self.ready()?;
-        if state.lags() {
-            return Err(unknown(app));
-        }
-        let (revision, looks) = state.apps.get_mut(app).ok_or_else(|| unknown(app))?;
-        let mut shown = detail(revision, *looks);
-        *looks += 1;
-        if shown.settled && revision.intent != Intent::Run {
-            state.apps.remove(app);
-        }
-        if shown.settled && !state.watched.is_empty() {
-            shown.settled = false;
-            shown.watched.clone_from(&state.watched);
-        }
-        for one in shown.replicas.iter_mut().filter(|one| state.is_promoted && one.host == HOSTS[0])
-        {
-            HOSTS[1].clone_into(&mut one.host);
-        }
-        for service in &mut shown.services {
-            service.rollout = state.rollouts.get(&service.service).cloned();
-        }
-        Ok(shown)
+        shown::next_detail(&mut *self.ready()?, app)
     }
 
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {

@@ -1,4 +1,4 @@
-//! Hosts and apps of the fake agent. Pure.
+//! Hosts and apps of the fake agent.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -9,7 +9,7 @@ use crate::api::{
     NetworkView, Node, ReplicaView, ServiceView, Stays, did_you_mean,
 };
 use crate::model::{
-    AppName, Availability, Capacity, Deployment, Health, HostId, Liveness, NetworkName,
+    AppName, Availability, Capacity, Deployment, Health, HostId, Intent, Liveness, NetworkName,
     NetworkSpec, Past, Phase, ReplicaId, Replicas, Revision, Route, SealedRevision, ServiceName,
 };
 
@@ -167,6 +167,30 @@ pub(super) fn changes(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
     let gone = before.keys().filter(|replica| !after.contains_key(replica));
     changes.extend(gone.map(|replica| change(replica, Action::Remove, "no longer needed")));
     changes
+}
+
+/// Returns the state of an app, and advances its startup by one step.
+pub(super) fn next_detail(state: &mut FakeState, app: &AppName) -> Result<AppDetail, ApiError> {
+    if state.lags() {
+        return Err(unknown(app));
+    }
+    let (revision, looks) = state.apps.get_mut(app).ok_or_else(|| unknown(app))?;
+    let mut shown = detail(revision, *looks);
+    *looks += 1;
+    if shown.settled && revision.intent != Intent::Run {
+        state.apps.remove(app);
+    }
+    if shown.settled && !state.watched.is_empty() {
+        shown.settled = false;
+        shown.watched.clone_from(&state.watched);
+    }
+    for one in shown.replicas.iter_mut().filter(|one| state.is_promoted && one.host == HOSTS[0]) {
+        HOSTS[1].clone_into(&mut one.host);
+    }
+    for service in &mut shown.services {
+        service.rollout = state.rollouts.get(&service.service).cloned();
+    }
+    Ok(shown)
 }
 
 pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
