@@ -153,7 +153,8 @@ fn fields_and_values_are_told_by_their_paths() {
 #[test]
 fn every_release_folder_is_listed() {
     let folders = std::fs::read_dir(path("releases")).unwrap();
-    let folders = folders.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let folders = folders.map(Result::unwrap).filter(|entry| entry.path().is_dir());
+    let folders = folders.map(|entry| entry.file_name().into_string().unwrap());
     assert_eq!(folders.collect::<Facts>(), RELEASES.map(str::to_owned).into());
 }
 

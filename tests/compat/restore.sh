@@ -66,7 +66,8 @@ snapshot=$(lab exec h1 ls "$NAS/backups/snapshots")
 start_agent h1 "$WORK/h1.log"
 
 check "the standby copy is found" has_copy
-muster volume promote notes_data --yes
+# The services only start once h2 is removed, because h1 alone is not a majority.
+muster volume promote notes_data --yes --detach
 muster node rm h2 --force --yes
 check "the site serves the standby copy" serves notes.example.org standby
 check "so does the site with its own certificate" serves own.example.org standby
