@@ -83,6 +83,7 @@ const MAY_SPAWN: &[(&str, &str)] = &[
 /// Files with an asynchronous lock, each with its reason. Clippy keeps all other locks from being held across an await.
 const ASYNC_LOCKS: &[(&str, &str)] = &[
     ("src/network/overlay/carry.rs", "tunnels take turns to write to the one device"),
+    ("src/network/overlay/keeper.rs", "it creates the lock of `carry.rs`"),
     ("src/swarm/tunnel/sealed.rs", "its only reader waits for packets with it"),
 ];
 

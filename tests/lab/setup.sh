@@ -13,7 +13,7 @@ readonly NEEDS=(
   dockerd:docker.io containerd:containerd runc:runc docker:docker.io
   debootstrap:debootstrap strace:strace docker-registry:docker-registry pebble:pebble
   bindfs:bindfs rsync:rsync sshd:openssh-server openssl:openssl
-  miniupnpd:miniupnpd-nftables pip3:python3-pip caddy:caddy systemctl:systemd
+  miniupnpd:miniupnpd-nftables pip3:python3-pip caddy:caddy systemctl:systemd faketime:faketime
 )
 readonly POLICY=/usr/sbin/policy-rc.d
 REPOSITORY=$(realpath "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../..")

@@ -2,9 +2,12 @@
 //! pages. Meanwhile, agents and command lines of both versions have to work together.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use crate::apps::updates::pages;
-use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, Visitors, released, wait_for};
+use crate::support::{
+    Cluster, Ended, LATER, MUSTER, SOON, Slot, Visitors, released, repository_file, wait_for,
+};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const PORT: u16 = 8081;
@@ -42,6 +45,14 @@ fn upgrade_from_08e459d_and_back_fails_no_request() {
 #[test]
 fn upgrade_from_1daf47a_and_back_fails_no_request() {
     upgrade_and_back(released("1daf47a"), State::Encrypted);
+}
+
+#[test]
+fn upgrade_from_1daf47a_restores_its_standby_copy_and_backup() {
+    let slot = Slot::take();
+    let mut restore = Command::new(repository_file("tests/compat/restore.sh"));
+    let status = restore.args(["1daf47a", MUSTER]).env("MUSTER_LAB_NAME", &slot.name).status();
+    assert!(status.expect("it is executable").success(), "see its output");
 }
 
 fn upgrade_and_back(released: String, state: State) {
