@@ -185,7 +185,7 @@ impl<E: Engine> Executor<E> {
             self.engine.ensure_network(&network).await?;
         }
         for one in &run.continues {
-            let _turn = self.mover.turn(&one.copy)?;
+            let _turn = self.mover.wait_for_turn(&one.copy).await?;
             takeover::carry_out(&*self.engine, run.replica.app.as_str(), one).await?;
             let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
             let news = Box::new(StandbyNews::TookOver(volumes, one.number));

@@ -28,9 +28,11 @@ use crate::swarm::{RecvStream, SendStream, Transport};
 const INCOMING: &str = ".incoming";
 /// Suffix for the name of the copy that a backup or restore uses.
 const SAVED: &str = ".backup";
+/// Maximum wait for another copy of a volume. A connection to a failed host times out sooner.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time to wait until the containers of a volume have stopped.
 pub(super) const STOP: Duration = Duration::from_secs(300);
-/// Polling interval for that.
+/// Polling interval for both.
 const LOOK: Duration = Duration::from_millis(100);
 /// How often the progress of a copy is reported.
 const REPORT: Duration = Duration::from_secs(3);
@@ -77,6 +79,19 @@ impl<E: Engine> Mover<E> {
             true => Ok(Turn { mover: self, name: name.to_owned() }),
             false => Err(format!("volume `{name}` is already being copied").into()),
         }
+    }
+
+    /// Like [`Self::turn`], but first waits for a copy in progress. One from a failed host ends with its connection.
+    ///
+    /// # Errors
+    ///
+    /// If it does not end in time.
+    pub(super) async fn wait_for_turn(&self, name: &str) -> Result<Turn<'_, E>, Failure> {
+        let deadline = Instant::now() + TURN_TIMEOUT;
+        while self.busy().contains(name) && Instant::now() < deadline {
+            tokio::time::sleep(LOOK).await;
+        }
+        self.turn(name)
     }
 
     /// Returns true for the temporary volume of a copy in progress.
