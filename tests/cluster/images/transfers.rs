@@ -8,11 +8,14 @@ use crate::support::{Cluster, MUSTER, SOON, wait_for};
 
 /// Size of the layer that differs between two versions of an image. Its content is incompressible.
 const CHANGED: u64 = 3_000_000;
+/// Size of the layer that all versions share.
+const BASE: u64 = 20_000_000;
 
 /// Builds an image on the first host: the base image and one more layer.
 fn build(cluster: &Cluster, folder: &Path, tag: &str) {
     let file = format!(
-        "FROM debian:bookworm-slim\nRUN head -c {CHANGED} /dev/urandom > /data && echo {tag}\n"
+        "FROM busybox:1\nRUN head -c {BASE} /dev/urandom > /base\n\
+         RUN head -c {CHANGED} /dev/urandom > /data && echo {tag}\n"
     );
     std::fs::write(folder.join("Dockerfile"), file).expect("the folder exists");
     cluster.exec_in("h1", folder, &["docker", "build", "-q", "-t", tag, "."]).success();
@@ -40,14 +43,11 @@ fn received(cluster: &Cluster, host: &str) -> u64 {
 #[test]
 fn only_the_layers_that_a_host_lacks_travel() {
     let cluster = Cluster::form(2);
-    cluster.load("h1", &["debian:bookworm-slim"]);
+    cluster.load("h1", &["busybox:1"]);
     let images = cluster.folder("images");
     build(&cluster, &images, "web:1");
     build(&cluster, &images, "web:2");
-    let base: u64 = cluster
-        .docker("h1", &["inspect", "-f", "{{.Size}}", "debian:bookworm-slim"])
-        .parse()
-        .expect("a number");
+
     let moved = ["web:1", "web:2"].map(|image| {
         let before = received(&cluster, "h2");
         let folder = cluster.compose("web", &on("h2", image));
@@ -56,10 +56,7 @@ fn only_the_layers_that_a_host_lacks_travel() {
         received(&cluster, "h2") - before
     });
     let [first, second] = moved;
-    assert!(
-        first > CHANGED + base / 4,
-        "{first} bytes for the first version: not from the other host"
-    );
+    assert!(first > CHANGED + BASE, "{first} bytes for the first version: not from the other host");
     assert!(second > CHANGED && second < CHANGED * 2, "{second} bytes for the second version");
 }
 

@@ -275,6 +275,13 @@ fn row_18_packets_get_through_a_path_that_swallows_large_ones() {
         mtu.parse().is_ok_and(|mtu: u32| mtu > 1400)
     };
     wait_for("a wide tunnel", LATER, wide);
+    // The server's kernel may remember the narrow path for ten minutes. It would send no large packets, so none would be
+    // lost, and the tunnel would have no reason to shrink.
+    let server = &cluster.containers("h2", "server")[0];
+    let pid = cluster.docker("h2", &["inspect", "-f", "{{.State.Pid}}", server]);
+    let forget =
+        ["nsenter", "-t", &pid, "-n", "sh", "-c", "ip route show cache; ip route flush cache"];
+    println!("remembered: {}", cluster.exec("h2", &forget).success());
     reads_all(&cluster);
     load_rules(&cluster, BLACK_HOLE);
     reads_all(&cluster);

@@ -50,7 +50,9 @@ fn sites_are_served_through_every_host_while_everything_changes() {
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("pages", &site(1));
     cluster.muster_in("h1", &folder, &["up"]).success();
-    let ca = cluster.muster("h2", &["ingress", "ca"]).success();
+    let ca = || cluster.muster("h2", &["ingress", "ca"]);
+    wait_for("the cluster has created its CA", SOON, || ca().code == 0);
+    let ca = ca().success();
     std::fs::write(folder.join("ca.pem"), ca + "\n").expect("the folder is ours");
     for host in HOSTS {
         let ask = |url: &str| asked(&cluster, host, &folder, url);
