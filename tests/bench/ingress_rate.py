@@ -1,17 +1,21 @@
-"""Compares the requests per second of the ingress in two muster programs, on loopback and in alternating rounds.
+"""Compares the requests per second of the ingress in two muster programs, on loopback.
 
 usage: ingress_rate.py PREVIOUS CURRENT [ROUNDS]
+
+Both are loaded at the same time on one core, so that they share the noise of the machine.
 
 Needs nginx, h2load and openssl. The site has an open and a protected path, so every request is checked for ambiguity.
 """
 
 import json
+import os
 import re
 import socket
 import statistics
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -29,11 +33,11 @@ def start(stack: ExitStack, command: list[str], stdin: int = subprocess.DEVNULL)
 def start_backend(stack: ExitStack, folder: Path) -> int:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port: int = free.getsockname()[1]
-    (folder / "nginx.conf").write_text(
-        f"daemon off; master_process off; pid {folder}/nginx.pid; events {{}} http {{ access_log off; "
+    (folder / f"{port}.conf").write_text(
+        f"daemon off; master_process off; pid {folder}/{port}.pid; events {{}} http {{ access_log off; "
         f"keepalive_requests 1000000000; server {{ listen 127.0.0.1:{port}; return 200 'a small page'; }} }}"
     )
-    start(stack, ["nginx", "-e", "stderr", "-c", str(folder / "nginx.conf")])
+    start(stack, ["nginx", "-e", "stderr", "-c", str(folder / f"{port}.conf")])
     return port
 
 
@@ -81,18 +85,20 @@ def main() -> None:
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
     n_rounds = int(sys.argv[3]) if len(sys.argv) == 4 else 30
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         request = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={SITE}"
         files = f"-keyout key.pem -out cert.pem -addext subjectAltName=DNS:{SITE}"
         subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
-        backend = start_backend(stack, folder)
-        previous, current = (start_ingress(stack, program, folder, backend) for program in sys.argv[1:3])
+        previous, current = (start_ingress(stack, one, folder, start_backend(stack, folder)) for one in sys.argv[1:3])
+        pool = stack.enter_context(ThreadPoolExecutor(2))
         for name, options in PROTOCOLS.items():
             rates: dict[int, list[float]] = {previous: [], current: []}
             for index in range(n_rounds):
-                for port in (previous, current) if index % 2 else (current, previous):
-                    rates[port].append(rate(port, options))
+                ports = (previous, current) if index % 2 else (current, previous)
+                for port, found in zip(ports, pool.map(rate, ports, [options] * 2), strict=True):
+                    rates[port].append(found)
             ratios = [new / old for old, new in zip(rates[previous], rates[current], strict=True)]
             low, median, high = statistics.quantiles(ratios)
             old, new = (statistics.median(rates[port]) for port in (previous, current))
