@@ -11,6 +11,7 @@ FILES ?=
 CORPUS ?=
 RESULTS ?=
 FAULTS ?=
+STEPS ?=
 AGAIN ?=
 SEEDS ?= 200
 SEED ?= 1
@@ -61,8 +62,16 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 	@$(call nextest,engine,tests/lab/engine.sh run 28-containerd)
 	@$(call nextest,engine,tests/lab/engine.sh run 26)
 
-chaos: setup build ## Break parts of a cluster at random, under load: SECONDS=60 SEED=1 FAULTS=power-cut,disk-full
-	@python3 -B tests/chaos --seconds $(SECONDS) --seed $(SEED) $(if $(FAULTS),--faults $(FAULTS))
+# All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
+CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)
+chaos-faults = tests/chaos --seconds $(SECONDS) --seed $(SEED) $(if $(FAULTS),--faults $(FAULTS))
+chaos-cases = tests/chaos/orders.py tests/chaos/sequences
+chaos-orders = tests/chaos/orders.py --seconds $(SECONDS) --seed $(SEED)
+chaos-steps = tests/chaos/orders.py '$(STEPS)'
+
+chaos: setup $(if $(MUSTER),,build) ## Run random faults and commands on a cluster: SECONDS=60 SEED=1 PART=faults|cases|orders
+	@python3 -B tests/chaos/test_model.py --quiet
+	@$(foreach part,$(CHAOS),python3 -B $(or $(chaos-$(part)),$(error unknown PART `$(part)`)) &&) true
 
 # `--examples` selects the same features as the tests, so that `doc` reuses what `clippy` has checked.
 lint: ## Check format, lints, links of the documentation and dependencies

@@ -36,20 +36,26 @@ class Cluster:
         self.environment = os.environ | {"MUSTER_LAB_NAME": os.environ.get("MUSTER_LAB_NAME", "chaos"), "NO_COLOR": "1"}
 
     def __enter__(self) -> Cluster:
-        self.lab("down")
+        self.remove()
         try:
-            self.lab("up", str(len(HOSTS)))
-            for host in HOSTS:
-                self.script("images.sh", "load", host, *IMAGES, within=IMAGES_MAX_S)
-                self.start_agent(host)
-            self.gather()
-            self.run("h1", self.muster, "-f", str(HERE / "compose.yaml"), "up")
+            self.create()
         except BaseException:
-            self.lab("down")
+            self.remove()
             raise
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.remove()
+
+    def create(self) -> None:
+        self.lab("up", str(len(HOSTS)))
+        for host in HOSTS:
+            self.script("images.sh", "load", host, *IMAGES, within=IMAGES_MAX_S)
+            self.start_agent(host)
+        self.gather()
+        self.run("h1", self.muster, "-f", str(HERE / "compose.yaml"), "up")
+
+    def remove(self) -> None:
         self.lab("down")
 
     def script(self, name: str, *words: str, within: float = COMMAND_MAX_S) -> str:
