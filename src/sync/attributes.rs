@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{
-    AtFlags, CWD, Mode, Timespec, Timestamps, XattrFlags, chmod, getxattr, listxattr, removexattr,
-    setxattr, utimensat,
+    AtFlags, CWD, Mode, Timespec, Timestamps, XattrFlags, chmod, getxattr, listxattr,
+    listxattr_query, removexattr, setxattr, utimensat,
 };
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
@@ -51,11 +51,9 @@ impl Attributes {
         })
     }
 
-    /// Returns true if another change might get the same timestamp: the file changed after its file system was written
-    /// to the disk at `synced`, or shortly before.
+    /// Returns true if another change might get the same modification time.
     pub(crate) fn is_recent(&self, synced: SystemTime) -> bool {
-        let synced = synced.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        u64::try_from(self.changed.0).unwrap_or_default() + TICK >= synced
+        is_recent(self.changed.0, synced)
     }
 
     /// Applies everything but the time to a file.
@@ -89,6 +87,13 @@ impl Attributes {
     }
 }
 
+/// Returns true if another change might get the same timestamp: the file changed after its file system was written to
+/// the disk at `synced`, or shortly before.
+pub(crate) fn is_recent(seconds: i64, synced: SystemTime) -> bool {
+    let synced = synced.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    u64::try_from(seconds).unwrap_or_default() + TICK >= synced
+}
+
 /// Sets the time of a file's last change, without following links.
 pub(crate) fn set_time(path: &Path, (seconds, nanoseconds): (i64, i64)) -> io::Result<()> {
     let time = Timespec { tv_sec: seconds, tv_nsec: nanoseconds };
@@ -98,12 +103,13 @@ pub(crate) fn set_time(path: &Path, (seconds, nanoseconds): (i64, i64)) -> io::R
 
 /// Reads the extended attributes of a file. File systems without any have none.
 fn extended(path: &Path) -> io::Result<Vec<(Name, Name)>> {
-    let mut names = vec![0; VALUE_MAX];
-    let length = match listxattr(path, names.as_mut_slice()) {
-        Ok(length) => length,
-        Err(Errno::OPNOTSUPP) => return Ok(Vec::new()),
-        Err(error) => return Err(error.into()),
+    // Most files have none, and need no buffer.
+    match listxattr_query(path) {
+        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(Vec::new()),
+        result => result?,
     };
+    let mut names = vec![0; VALUE_MAX];
+    let length = listxattr(path, names.as_mut_slice())?;
     names.truncate(length);
     let name = |bytes: &[u8]| Name(PathBuf::from(std::ffi::OsStr::from_bytes(bytes)));
     let mut found = Vec::new();

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, openat};
 
@@ -12,11 +12,18 @@ use rustix::fs::{Mode, OFlags, openat};
 ///
 /// # Errors
 ///
-/// If there is no such path.
+/// If there is no such path, or it leads out of the folder.
 pub fn below(folder: &File, path: &Path) -> io::Result<File> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut found = folder.try_clone()?;
-    for name in path {
+    for part in path.components() {
+        if !matches!(part, Component::Normal(_) | Component::CurDir) {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "a path leads out of the folder",
+            ));
+        }
+        let name = part.as_os_str();
         found = File::from(openat(&found, name, flags, Mode::empty())?);
     }
     Ok(found)

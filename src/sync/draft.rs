@@ -1,9 +1,18 @@
-//! What a [`Journal`](crate::Journal) has received of a file that differs from the copy.
+//! What a [`Journal`](crate::Journal) has received of the files that may differ from the copy. It is kept in a
+//! temporary file, because there may be millions of them.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 
-use crate::attributes::Attributes;
-use crate::wire::{BLOCK, HASH};
+use serde::{Deserialize, Serialize};
+
+use crate::blocks::Hashes;
+use crate::index::Stamp;
+use crate::wire::{self, BLOCK, HASH, Listed};
 
 /// Smallest size of blocks in bytes. Databases change pages of about this size.
 const BLOCK_SMALL: usize = 8 * 1024;
@@ -11,42 +20,51 @@ const BLOCK_SMALL: usize = 8 * 1024;
 const BLOCKS_MAX: u64 = 1 << 20;
 
 /// A received block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stored {
     /// Place in the journal.
     pub(crate) at: u64,
     /// Size in bytes.
     pub(crate) length: usize,
-    pub(crate) hash: [u8; HASH],
+    pub(crate) hash: u128,
+}
+
+/// The version of a file whose content was received.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub(crate) size: u64,
+    /// Modification time.
+    pub(crate) changed: (i64, i64),
+    /// Whether it may have changed since without changing its modification time.
+    pub(crate) recent: bool,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 /// Received content of a file.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Draft {
     /// The file of the copy that has the other blocks, if there is one.
     inode: Option<u64>,
     /// Size of the blocks in bytes.
     pub(crate) block: usize,
-    /// Hashes of the blocks in the copy.
-    pub(crate) base: Vec<u8>,
+    /// Place of the hashes of that file in [`Drafts`].
+    base: Option<u64>,
     /// Received blocks by their place in the file.
     blocks: BTreeMap<u64, Stored>,
     /// Places and lengths of zeros.
     holes: Vec<(u64, u64)>,
-    /// Size and attributes of the file, and whether it may have changed since without changing its time. `None` until
-    /// all its content was received.
-    end: Option<(u64, Attributes, bool)>,
+    /// `None` until all content was received.
+    version: Option<Version>,
 }
 
 impl Draft {
-    /// Begins a file of this size.
-    pub(crate) fn new(inode: Option<u64>, size: u64) -> Self {
+    /// Begins a file that occupies this many bytes.
+    pub(crate) fn new(inode: Option<u64>, occupied: u64) -> Self {
         let mut block = BLOCK_SMALL;
-        while block < BLOCK && size / block as u64 > BLOCKS_MAX {
+        while block < BLOCK && occupied / block as u64 > BLOCKS_MAX {
             block *= 2;
         }
-        let (base, blocks, holes) = (Vec::new(), BTreeMap::new(), Vec::new());
-        Self { inode, block, base, blocks, holes, end: None }
+        Self { inode, block, base: None, blocks: BTreeMap::new(), holes: Vec::new(), version: None }
     }
 
     /// Returns true if the other blocks are in this file of the copy.
@@ -54,24 +72,25 @@ impl Draft {
         self.inode == inode
     }
 
-    /// Returns true if the complete content of a file with this size and modification time was received.
-    pub(crate) fn is_complete(&self, size: u64, about: &Attributes) -> bool {
-        let end = self.end.as_ref().filter(|(_, _, recent)| !recent);
-        end.is_some_and(|(known, then, _)| *known == size && then.changed == about.changed)
+    /// Returns true if the complete content of this version of the file was received.
+    pub(crate) fn is_complete(&self, listed: &Listed) -> bool {
+        let Some(Version { size, changed, recent, stamp }) = self.version else {
+            return false;
+        };
+        let is_unchanged = match (listed.stamp, stamp) {
+            (Some(now), Some(then)) => now.is_unchanged_since(then),
+            (None, None) => !recent,
+            (Some(_), None) | (None, Some(_)) => false,
+        };
+        is_unchanged && (size, changed) == (listed.size, listed.about.changed)
     }
 
-    /// Returns the hashes of all known blocks, and expects the others.
-    pub(crate) fn expect(&mut self) -> Vec<u8> {
+    /// Adds the received blocks to the hashes of the copy, and expects the others.
+    pub(crate) fn expect(&mut self, mut hashes: Hashes) -> Hashes {
         // The sender repeats the zeros that the copy does not have.
-        (self.end, self.holes) = (None, Vec::new());
-        let mut hashes = self.base.clone();
+        (self.version, self.holes) = (None, Vec::new());
         for (offset, stored) in &self.blocks {
-            let index = usize::try_from(offset / self.block as u64).unwrap_or(usize::MAX);
-            let place = index.saturating_mul(HASH);
-            if hashes.len() < place + HASH {
-                hashes.resize(place + HASH, 0);
-            }
-            hashes[place..place + HASH].copy_from_slice(&stored.hash);
+            hashes.set(offset / self.block as u64, stored.hash.to_le_bytes());
         }
         hashes
     }
@@ -90,14 +109,9 @@ impl Draft {
     }
 
     /// Notes that all content was received.
-    pub(crate) fn complete(&mut self, size: u64, about: Attributes, recent: bool) {
-        self.blocks.split_off(&size);
-        self.end = Some((size, about, recent));
-    }
-
-    /// Returns size and attributes of the file, once all its content was received.
-    pub(crate) fn end(&self) -> Option<(u64, Attributes)> {
-        self.end.as_ref().map(|(size, about, _)| (*size, about.clone()))
+    pub(crate) fn complete(&mut self, version: Version) {
+        self.blocks.split_off(&version.size);
+        self.version = Some(version);
     }
 
     pub(crate) fn blocks(&self) -> impl Iterator<Item = (u64, Stored)> {
@@ -107,4 +121,69 @@ impl Draft {
     pub(crate) fn holes(&self) -> impl Iterator<Item = (u64, u64)> {
         self.holes.iter().copied()
     }
+}
+
+/// Drafts by path.
+#[derive(Debug)]
+pub(crate) struct Drafts {
+    /// Records that each begin with their length. It has no name, so it disappears with the process.
+    file: File,
+    length: u64,
+    /// Place of the latest draft, by the hash of its path.
+    places: BTreeMap<[u8; HASH], u64>,
+}
+
+impl Drafts {
+    /// Creates the temporary file under this path.
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+        let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+        fs::remove_file(path)?;
+        Ok(Self { file, length: 0, places: BTreeMap::new() })
+    }
+
+    pub(crate) fn get(&self, path: &Path) -> io::Result<Option<Draft>> {
+        let Some(at) = self.places.get(&key(path)) else {
+            return Ok(None);
+        };
+        Ok(Some(serde_json::from_slice(&self.read(*at)?)?))
+    }
+
+    pub(crate) fn insert(&mut self, path: &Path, draft: &Draft) -> io::Result<()> {
+        let at = self.append(&serde_json::to_vec(draft)?)?;
+        self.places.insert(key(path), at);
+        Ok(())
+    }
+
+    pub(crate) fn remove(&mut self, path: &Path) {
+        self.places.remove(&key(path));
+    }
+
+    /// Returns the hashes of the file of the copy that a draft updates. Reads that file only once.
+    pub(crate) fn base(&mut self, draft: &mut Draft, copy: &Path) -> io::Result<Hashes> {
+        if let Some(at) = draft.base {
+            return Hashes::decode(&self.read(at)?, true);
+        }
+        let hashes = Hashes::of(&File::open(copy)?, draft.block)?;
+        draft.base = Some(self.append(&hashes.encode(true))?);
+        Ok(hashes)
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<u64> {
+        let (at, record) = (self.length, [&bytes.len().to_le_bytes(), bytes].concat());
+        self.file.write_all_at(&record, at)?;
+        self.length += record.len() as u64;
+        Ok(at)
+    }
+
+    fn read(&self, at: u64) -> io::Result<Vec<u8>> {
+        let mut length = [0; size_of::<usize>()];
+        self.file.read_exact_at(&mut length, at)?;
+        let mut bytes = vec![0; usize::from_le_bytes(length)];
+        self.file.read_exact_at(&mut bytes, at + length.len() as u64)?;
+        Ok(bytes)
+    }
+}
+
+fn key(path: &Path) -> [u8; HASH] {
+    wire::hash(path.as_os_str().as_bytes())
 }

@@ -4,7 +4,7 @@
 //! The journal contains the changed blocks and a listing of the folders. Applying it is idempotent, so it can be
 //! repeated after a crash.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Sink, Write};
 use std::os::unix::fs::FileExt;
@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::Attributes;
-use crate::draft::{Draft, Stored};
+use crate::draft::{Draft, Drafts, Stored};
+use crate::files::cannot;
 use crate::pass::Pass;
 use crate::receive::{Progress, Receiver};
 use crate::record::Recorder;
@@ -25,6 +25,8 @@ const BLOCKS: &str = "blocks";
 const STEPS: &str = "steps";
 /// File with the [`State`] of the copies.
 const STATE: &str = "state";
+/// Temporary file with the [`Drafts`].
+const DRAFTS: &str = "drafts";
 /// Suffix of files that are not complete.
 const NEW: &str = ".new";
 
@@ -60,11 +62,12 @@ struct State {
 
 impl State {
     fn load(at: &Path) -> io::Result<Option<Self>> {
-        match fs::read(at.join(STATE)) {
-            Ok(text) => Ok(Some(serde_json::from_slice(&text)?)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
+        let path = at.join(STATE);
+        let state = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)),
+        };
+        state.map(Some).map_err(cannot("read", &path))
     }
 
     fn save(&self, at: &Path) -> io::Result<()> {
@@ -92,9 +95,10 @@ pub struct Journal {
     /// Size of `blocks`.
     length: u64,
     steps: BufWriter<File>,
-    /// What was received of each file that differs from the copy, by path.
-    pub(crate) drafts: HashMap<PathBuf, Draft>,
-    /// Files of the copies whose time does not prove that they are unchanged.
+    /// Whether `steps` has a last pass that failed.
+    is_partial: bool,
+    pub(crate) drafts: Drafts,
+    /// Files of the copies whose time does not prove that they are unchanged. It matters for senders without stamps.
     pub(crate) unsure: HashSet<Name>,
     /// The same after this journal was applied.
     next_unsure: HashSet<Name>,
@@ -105,17 +109,25 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// If the files cannot be created.
+    /// If the files cannot be created, or a complete journal has not been applied yet.
     pub fn begin(root: &Path, at: &Path) -> io::Result<Self> {
-        fs::create_dir_all(at)?;
         let unsure = State::load(at)?.unwrap_or_default().unsure;
+        Self::create(root, at, unsure).map_err(cannot("write", at))
+    }
+
+    fn create(root: &Path, at: &Path, unsure: HashSet<Name>) -> io::Result<Self> {
+        fs::create_dir_all(at)?;
+        if at.join(STEPS).try_exists()? {
+            return Err(io::Error::other("the last update has not been applied"));
+        }
         Ok(Self {
             root: root.to_owned(),
             at: at.to_owned(),
             blocks: File::create(at.join(BLOCKS))?,
             length: 0,
             steps: BufWriter::new(File::create(at.join(format!("{STEPS}{NEW}")))?),
-            drafts: HashMap::new(),
+            is_partial: false,
+            drafts: Drafts::create(&at.join(DRAFTS))?,
             unsure,
             next_unsure: HashSet::new(),
         })
@@ -127,7 +139,11 @@ impl Journal {
     ///
     /// If the file cannot be created.
     pub fn restart(&mut self) -> io::Result<()> {
-        self.steps = BufWriter::new(File::create(self.at.join(format!("{STEPS}{NEW}")))?);
+        let steps = File::create(self.at.join(format!("{STEPS}{NEW}")));
+        let steps = BufWriter::new(steps.map_err(cannot("write", &self.at))?);
+        // Dropping the old writer would flush its buffer into the new list.
+        drop(std::mem::replace(&mut self.steps, steps).into_parts());
+        self.is_partial = false;
         self.next_unsure.clear();
         Ok(())
     }
@@ -152,28 +168,18 @@ impl Journal {
     ) -> io::Result<()> {
         let name = Name(PathBuf::from(part));
         name.below(&self.root)?;
+        let was_partial = self.is_partial;
         if pass == Pass::Last {
+            self.is_partial = true;
             self.note(&Entry::Part(name))?;
         }
-        let mut from = BufReader::new(from);
-        let mut bytes = Vec::new();
-        let mut recorder = Recorder::new(self, part, pass, to, progress);
-        loop {
-            if from.buffer().is_empty() {
-                recorder.flush()?;
-            }
-            let item = wire::read_into(&mut from, &mut bytes)?;
-            match item {
-                Item::End => break,
-                Item::Failed { reason } => return Err(io::Error::other(reason)),
-                item => recorder.handle(&item, &bytes)?,
-            }
-        }
-        recorder.finish()
+        Recorder::new(self, Path::new(part), pass, to, progress)?.run(from)?;
+        self.is_partial = was_partial;
+        Ok(())
     }
 
     fn note(&mut self, entry: &Entry) -> io::Result<()> {
-        wire::write(&mut self.steps, entry, &[])
+        wire::write(&mut self.steps, entry, &[]).map_err(cannot("write", &self.at))
     }
 
     /// Adds a message of the sender to the list.
@@ -189,31 +195,35 @@ impl Journal {
     /// Stores a block, and returns its place.
     pub(crate) fn store(&mut self, block: &[u8]) -> io::Result<Stored> {
         let at = self.length;
-        self.blocks.write_all_at(block, at)?;
+        self.blocks.write_all_at(block, at).map_err(cannot("write", &self.at))?;
         self.length += block.len() as u64;
-        Ok(Stored { at, length: block.len(), hash: wire::hash(block) })
+        Ok(Stored { at, length: block.len(), hash: u128::from_le_bytes(wire::hash(block)) })
     }
 
-    /// Adds the content of a file to the list. `path` is its place in the copy.
-    pub(crate) fn keep_content(&mut self, path: Name, draft: &Draft) -> io::Result<()> {
-        let (size, about): (u64, Attributes) =
-            draft.end().ok_or_else(|| invalid("the content of a file is missing"))?;
-        self.keep(Item::Content { path })?;
+    /// Adds the holes and blocks of a file to the list.
+    pub(crate) fn keep_blocks(&mut self, draft: &Draft) -> io::Result<()> {
         for (offset, length) in draft.holes() {
             self.keep(Item::Hole { offset, length })?;
         }
         for (offset, Stored { at, length, .. }) in draft.blocks() {
             self.note(&Entry::Stored { offset, at, length })?;
         }
-        self.keep(Item::ContentEnd { size, about: Some(about), recent: false })
+        Ok(())
     }
 
     /// Completes the journal, after which [`apply`] uses it. `note` describes the state of the copies.
     ///
     /// # Errors
     ///
-    /// If it cannot be written to the disk. Then the copies keep their state.
+    /// If a last pass failed since the restart, or it cannot be written to the disk. Then the copies keep their state.
     pub fn commit(mut self, note: &str) -> io::Result<()> {
+        self.write_end(note).map_err(cannot("write", &self.at))
+    }
+
+    fn write_end(&mut self, note: &str) -> io::Result<()> {
+        if self.is_partial {
+            return Err(invalid("the last pass is incomplete"));
+        }
         let unsure = serde_json::to_vec(&self.next_unsure)?;
         wire::write(&mut self.steps, &Entry::Done(note.to_owned()), &unsure)?;
         self.steps.flush()?;
@@ -233,18 +243,19 @@ pub fn apply(root: &Path, at: &Path) -> io::Result<Option<String>> {
     let steps = at.join(STEPS);
     match File::open(&steps) {
         Ok(list) => {
-            let blocks = File::open(at.join(BLOCKS))?;
-            replay(root, BufReader::new(list), &blocks)?.save(at)?;
-            fs::remove_file(&steps)?;
-            File::open(at)?.sync_all()?;
+            let blocks = at.join(BLOCKS);
+            let blocks = File::open(&blocks).map_err(cannot("read", &blocks))?;
+            let state = replay(root, BufReader::new(list), &blocks).map_err(cannot("apply", at))?;
+            let saved = state.save(at).and_then(|()| fs::remove_file(&steps));
+            saved.and_then(|()| File::open(at)?.sync_all()).map_err(cannot("write", at))?;
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
+        Err(error) => return Err(cannot("read", &steps)(error)),
     }
-    for name in [BLOCKS.to_owned(), format!("{STEPS}{NEW}")] {
-        match fs::remove_file(at.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
+    for path in [at.join(BLOCKS), at.join(format!("{STEPS}{NEW}"))] {
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result.map_err(cannot("delete", &path))?,
         }
     }
     Ok(State::load(at)?.map(|state| state.note))
@@ -261,14 +272,14 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
             Entry::Part(name) => {
                 let copy = name.below(root)?;
                 fs::create_dir_all(&copy)?;
-                receiver = Some(Receiver::replaying(copy, &progress));
+                receiver = Some(Receiver::replaying(copy, &progress)?);
             }
             Entry::Item(Item::End) => receiver.take().ok_or_else(missing)?.finish()?,
-            Entry::Item(item) => receiver.as_mut().ok_or_else(missing)?.handle(item, &[])?,
+            Entry::Item(item) => receiver.as_mut().ok_or_else(missing)?.handle(&item, &[])?,
             Entry::Stored { offset, at, length } => {
                 block.resize(length, 0);
                 blocks.read_exact_at(&mut block, at)?;
-                receiver.as_mut().ok_or_else(missing)?.handle(Item::Block { offset }, &block)?;
+                receiver.as_mut().ok_or_else(missing)?.handle(&Item::Block { offset }, &block)?;
             }
             Entry::Done(note) => {
                 return Ok(State { note, unsure: serde_json::from_slice(&bytes)? });

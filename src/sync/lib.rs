@@ -1,8 +1,11 @@
 //! Copies a folder to another host, and later only what has changed, as `rsync -aHAXS --inplace` does. Both sides run
 //! on threads, and are connected by two byte streams. [`copy`](copy()) does the same on one host.
 //!
-//! The sender lists all files. The receiver compares them with its copy by size and time, and requests the content of
-//! those that differ, with a hash of each block it has. The sender returns the other blocks.
+//! The sender lists all files. The receiver skips those that its index knows to be unchanged, by size, modification
+//! time, inode and ctime. It requests the content of the others, with a hash of each block it has. The sender returns
+//! the other blocks. Neither side reads holes.
+//!
+//! A file that no longer exists is skipped. Every other error fails the copy and names the path.
 //!
 //! Programs can change a file through mapped memory without changing its time again. So the sender first writes all
 //! changes to the disk, after which the kernel notes the time of the next one, and marks files that changed since.
@@ -14,8 +17,11 @@
 
 mod attributes;
 mod below;
+mod blocks;
 mod copy;
 mod draft;
+mod files;
+mod index;
 mod journal;
 mod pass;
 mod receive;

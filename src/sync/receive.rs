@@ -1,25 +1,27 @@
 //! Updates a copy of a folder.
 
 use std::collections::{HashMap, HashSet};
-use std::ffi::OsString;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Sink, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, symlink};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::{CWD, FallocateFlags, FileType, Mode, fallocate, mknodat, syncfs};
-use rustix::io::Errno;
+use rustix::fs::{CWD, FileType, Mode, mknodat, syncfs};
 
 use crate::attributes::{Attributes, set_time};
+use crate::below::path_of;
+use crate::blocks::{self, Hashes};
+use crate::files::{Located, cannot, clear, find, inside, open_folder, open_root};
+use crate::index::{Index, Stamp};
 use crate::pass::Pass;
-use crate::send::read_block;
-use crate::wire::{self, Ask, BLOCK, Item, Name, invalid};
+use crate::wire::{self, BLOCK, HASH, Item, Listed, Name, invalid};
 
 /// Time of files that may have changed while they were sent, so that they are compared again.
 const UNSURE: (i64, i64) = (0, 0);
 
-/// Progress of a copy, in bytes.
+/// Progress of a copy, in bytes. Holes do not count.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// Size of all files that were listed.
@@ -30,7 +32,8 @@ pub struct Progress {
     pub received: AtomicU64,
 }
 
-/// Receives a folder from [`send`](crate::send()). Everything is on the disk when this returns.
+/// Receives a folder from [`send`](crate::send()). Everything is on the disk when this returns. An early pass leaves a
+/// hidden index file next to the folder, and the last pass deletes it.
 ///
 /// # Errors
 ///
@@ -44,7 +47,7 @@ pub fn receive(
 ) -> io::Result<()> {
     let mut from = BufReader::new(from);
     let mut bytes = Vec::new();
-    let mut receiver = Receiver::new(folder.to_owned(), pass, to, progress);
+    let mut receiver = Receiver::new(folder.to_owned(), pass, to, progress)?;
     loop {
         if from.buffer().is_empty() {
             receiver.to.flush()?;
@@ -53,290 +56,318 @@ pub fn receive(
         match item {
             Item::End => break,
             Item::Failed { reason } => return Err(io::Error::other(reason)),
-            item => receiver.handle(item, &bytes)?,
+            item => receiver.handle(&item, &bytes)?,
         }
     }
     receiver.finish()
 }
 
 /// The folder whose entries are being listed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Folder {
     path: PathBuf,
-    /// Existing entries that the sender has not listed yet.
-    left: HashSet<OsString>,
+    file: File,
+    about: Attributes,
+    /// Hashes of the names that the sender has listed. The names themselves would take too much memory.
+    listed: Vec<[u8; HASH]>,
 }
 
-/// Updates the copy according to the sender's messages.
+/// The file whose content is being received.
+#[derive(Debug)]
+struct Open {
+    path: PathBuf,
+    located: Located,
+    file: File,
+}
+
+/// Updates the copy according to the sender's messages. Stored paths are relative to the copy.
 pub(crate) struct Receiver<'r, W: Write> {
-    root: PathBuf,
+    /// Path of the copy, for errors.
+    root_path: PathBuf,
+    root: File,
     pass: Pass,
     /// Whether the messages are from a journal, which has all the content that is needed.
     replays: bool,
     to: BufWriter<W>,
     progress: &'r Progress,
-    current: Folder,
-    /// Folders, whose times are set at the end.
-    folders: Vec<(PathBuf, Attributes)>,
+    index: Index,
+    current: Option<Folder>,
     /// Inodes of files with several names that already belong to one of the sender's files.
     seen: HashSet<u64>,
-    /// The file whose content is being received.
-    open: Option<(PathBuf, File)>,
+    open: Option<Open>,
     /// Sizes of requested files.
     requested: HashMap<PathBuf, u64>,
 }
 
 impl<'r> Receiver<'r, Sink> {
     /// Creates a receiver for the messages in a journal.
-    pub(crate) fn replaying(root: PathBuf, progress: &'r Progress) -> Self {
-        Self { replays: true, ..Self::new(root, Pass::Last, io::sink(), progress) }
+    pub(crate) fn replaying(root: PathBuf, progress: &'r Progress) -> io::Result<Self> {
+        Ok(Self { replays: true, ..Self::new(root, Pass::Last, io::sink(), progress)? })
     }
 }
 
 impl<'r, W: Write> Receiver<'r, W> {
-    fn new(root: PathBuf, pass: Pass, to: W, progress: &'r Progress) -> Self {
-        Self {
-            root,
+    fn new(root_path: PathBuf, pass: Pass, to: W, progress: &'r Progress) -> io::Result<Self> {
+        Ok(Self {
+            // Opened first, because `syncfs` reports the write errors since then.
+            root: open_root(&root_path).map_err(cannot("open", &root_path))?,
+            index: Index::load(&root_path)?,
+            root_path,
             pass,
             replays: false,
             to: BufWriter::new(to),
             progress,
-            current: Folder::default(),
-            folders: Vec::new(),
+            current: None,
             seen: HashSet::new(),
             open: None,
             requested: HashMap::new(),
-        }
+        })
     }
 
-    pub(crate) fn handle(&mut self, item: Item, bytes: &[u8]) -> io::Result<()> {
-        match item {
-            Item::Folder { path, about } => self.enter(&path, about),
-            Item::Subfolder { name } => {
-                let path = self.entry(&name)?;
-                match fs::symlink_metadata(&path) {
-                    Ok(found) if found.is_dir() => Ok(()),
-                    _ => clear(&path).and_then(|()| fs::create_dir(&path)),
-                }
-            }
-            Item::File { name, size, about, linked, first, recent: _ } => {
-                let path = self.entry(&name)?;
-                match first {
-                    Some(first) => link(&first.below(&self.root)?, &path),
-                    None => self.file(path, size, linked, &about),
-                }
-            }
-            Item::Link { name, target, about } => {
-                let path = self.entry(&name)?;
-                if fs::read_link(&path).ok().as_ref() != Some(&target.0) {
-                    clear(&path)?;
-                    symlink(&target.0, &path)?;
-                }
-                about.apply(&path)?;
-                about.apply_time(&path)
-            }
-            Item::Special { name, device, about } => {
-                let path = self.entry(&name)?;
-                let kind = FileType::from_raw_mode(about.mode);
-                let is_same = fs::symlink_metadata(&path).is_ok_and(|found| {
-                    FileType::from_raw_mode(found.mode()) == kind && found.rdev() == device
-                });
-                if !is_same {
-                    clear(&path)?;
-                    mknodat(CWD, &path, kind, Mode::from_raw_mode(0o600), device)?;
-                }
-                about.apply(&path)?;
-                about.apply_time(&path)
-            }
-            Item::FolderEnd => {
-                let left = std::mem::take(&mut self.current.left);
-                left.iter().try_for_each(|name| clear(&self.current.path.join(name)))
-            }
-            Item::ListEnd => {
-                wire::write(&mut self.to, &Ask::End, &[])?;
-                self.to.flush()
-            }
-            Item::Content { path } => {
-                let path = path.below(&self.root)?;
-                let file = OpenOptions::new().write(true).open(&path)?;
-                self.open = Some((path, file));
-                Ok(())
-            }
-            Item::Block { offset } => {
-                self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-                self.file_in_use()?.write_all_at(bytes, offset)
-            }
-            Item::Hole { offset, length } => empty(self.file_in_use()?, offset, length),
-            Item::ContentEnd { size, about, recent } => self.complete(size, about, recent),
-            Item::End | Item::Failed { .. } => Ok(()),
+    pub(crate) fn handle(&mut self, item: &Item, bytes: &[u8]) -> io::Result<()> {
+        if *item == Item::ListEnd {
+            return wire::end_requests(&mut self.to);
         }
-    }
-
-    fn enter(&mut self, path: &Name, about: Attributes) -> io::Result<()> {
-        let path = path.below(&self.root)?;
-        let left = fs::read_dir(&path)?.map(|entry| Ok(entry?.file_name()));
-        let left = left.collect::<io::Result<_>>()?;
-        self.folders.push((path.clone(), about));
-        self.current = Folder { path, left };
+        let path = self.subject(item);
+        let missing = self.update(item, bytes);
+        let missing = missing.map_err(cannot("write", &self.root_path.join(&path)))?;
+        if let (Some(hashes), Item::File(listed)) = (missing, item) {
+            wire::request(&mut self.to, &path, listed, BLOCK, &hashes)?;
+            self.requested.insert(path, listed.occupied());
+        }
         Ok(())
     }
 
-    /// Returns the path of an entry of the current folder.
-    fn entry(&mut self, name: &Name) -> io::Result<PathBuf> {
-        if name.0.components().count() != 1 {
-            return Err(invalid("a name is a path"));
+    /// Returns the path that a message is about.
+    fn subject(&self, item: &Item) -> PathBuf {
+        let folder = self.current.as_ref().map_or(Path::new(""), |folder| &folder.path);
+        match item {
+            Item::Folder { path, .. } | Item::Content { path } => path.0.clone(),
+            Item::Subfolder { name }
+            | Item::File(Listed { name, .. })
+            | Item::Link { name, .. }
+            | Item::Special { name, .. } => folder.join(&name.0),
+            Item::Block { .. } | Item::Hole { .. } | Item::ContentEnd { .. } => {
+                self.open.as_ref().map(|open| open.path.clone()).unwrap_or_default()
+            }
+            Item::FolderEnd | Item::ListEnd | Item::End | Item::Failed { .. } => folder.to_owned(),
         }
-        self.current.left.remove(name.0.as_os_str());
-        name.below(&self.current.path)
     }
 
-    /// Requests the content of a file if it differs.
-    fn file(
-        &mut self,
-        path: PathBuf,
-        size: u64,
-        linked: bool,
-        about: &Attributes,
-    ) -> io::Result<()> {
-        self.progress.total.fetch_add(size, Ordering::Relaxed);
-        let Some(found) = updated(&path, linked, &mut self.seen) else {
-            clear(&path)?;
-            let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-            if linked {
+    /// Applies a message to the copy. If the content of a file is needed, returns the hashes of what the copy has.
+    fn update(&mut self, item: &Item, bytes: &[u8]) -> io::Result<Option<Hashes>> {
+        match item {
+            Item::Folder { path, about } => {
+                let file = open_folder(&self.root, &path.0)?;
+                let (path, about) = (path.0.clone(), about.clone());
+                self.current = Some(Folder { path, file, about, listed: Vec::new() });
+            }
+            Item::Subfolder { name } => {
+                let path = self.entry(name)?;
+                if !find(&path)?.is_some_and(|found| found.is_dir()) {
+                    clear(&path)?;
+                    fs::create_dir(&path)?;
+                }
+            }
+            Item::File(listed) => {
+                let path = self.entry(&listed.name)?;
+                match &listed.first {
+                    Some(first) => self.hard_link(first, &path, listed.stamp)?,
+                    None => return self.file(&path, listed),
+                }
+            }
+            Item::Link { name, target, about } => link(&self.entry(name)?, &target.0, about)?,
+            Item::Special { name, device, about } => special(&self.entry(name)?, *device, about)?,
+            Item::FolderEnd => self.leave()?,
+            Item::Content { path } => {
+                let located = Located::new(&self.root, &path.0)?;
+                if !fs::symlink_metadata(&located.path)?.is_file() {
+                    return Err(invalid("content belongs to no file"));
+                }
+                let file = OpenOptions::new().read(true).write(true).open(&located.path)?;
+                self.open = Some(Open { path: path.0.clone(), located, file });
+            }
+            Item::Block { offset } => {
+                self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+                blocks::write(self.file_in_use()?, *offset, bytes)?;
+            }
+            Item::Hole { offset, length } => blocks::punch(self.file_in_use()?, *offset, *length)?,
+            Item::ContentEnd { size, about, recent, stamp } => {
+                self.complete(*size, about.as_ref(), *recent, *stamp)?;
+            }
+            Item::ListEnd | Item::End | Item::Failed { .. } => {}
+        }
+        Ok(None)
+    }
+
+    /// Returns a short path to an entry of the current folder.
+    fn entry(&mut self, name: &Name) -> io::Result<PathBuf> {
+        let folder = self.current.as_mut().ok_or_else(|| invalid("an entry is in no folder"))?;
+        folder.listed.push(wire::hash(name.0.as_os_str().as_bytes()));
+        Ok(inside(&folder.file, name.entry()?))
+    }
+
+    /// Deletes the entries of the current folder that were not listed, and sets its attributes.
+    fn leave(&mut self) -> io::Result<()> {
+        let folder = self.current.take().ok_or_else(|| invalid("the end belongs to no folder"))?;
+        let Folder { file, about, mut listed, path: _ } = folder;
+        listed.sort_unstable();
+        for entry in fs::read_dir(path_of(&file))? {
+            let entry = entry?;
+            let name = entry.file_name();
+            if listed.binary_search(&wire::hash(name.as_bytes())).is_err() {
+                clear(&entry.path()).map_err(cannot("delete", name.as_ref()))?;
+            }
+        }
+        let path = inside(&file, ".");
+        about.apply(&path)?;
+        about.apply_time(&path)
+    }
+
+    /// Creates a file if it is missing. Returns the hashes of its blocks if its content may differ.
+    fn file(&mut self, path: &Path, listed: &Listed) -> io::Result<Option<Hashes>> {
+        let Listed { size, about, linked, stamp, .. } = listed;
+        self.progress.total.fetch_add(listed.occupied(), Ordering::Relaxed);
+        let Some(found) = updated(path, *linked, &mut self.seen)? else {
+            clear(path)?;
+            let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+            if *linked {
                 self.seen.insert(file.metadata()?.ino());
             }
             return match size {
-                0 => self.set(&path, about, false),
-                _ => self.request(path, size, &[]),
+                0 => self.set(path, about, *stamp).map(|()| None),
+                _ => Ok(Some(Hashes::default())),
             };
         };
-        if is_same(&found, size, about) {
-            self.progress.done.fetch_add(size, Ordering::Relaxed);
-            return about.apply(&path);
+        match (has_size_and_time(&found, listed), stamp) {
+            (true, Some(stamp)) if self.index.has(*stamp, &found) => self.index.add(*stamp, &found),
+            // An older sender tells no more than size and time.
+            (true, None) => about.apply(path)?,
+            // If the content differs all the same, it follows in the journal.
+            (true, Some(_)) if self.replays => self.set(path, about, *stamp)?,
+            _ if self.replays => return Ok(Some(Hashes::default())),
+            _ => return Hashes::of(&File::open(path)?, BLOCK).map(Some),
         }
-        let hashes = if self.replays { Vec::new() } else { hashes(&File::open(&path)?, BLOCK)? };
-        self.request(path, size, &hashes)
+        self.progress.done.fetch_add(listed.occupied(), Ordering::Relaxed);
+        Ok(None)
     }
 
-    fn request(&mut self, path: PathBuf, size: u64, hashes: &[u8]) -> io::Result<()> {
-        let name = path.strip_prefix(&self.root).map_err(io::Error::other)?;
-        let ask = Ask::Content { path: Name(name.to_owned()), block: BLOCK };
-        wire::write(&mut self.to, &ask, hashes)?;
-        self.requested.insert(path, size);
+    /// Makes `path` a hard link to `first`.
+    fn hard_link(&mut self, first: &Name, path: &Path, stamp: Option<Stamp>) -> io::Result<()> {
+        let first = Located::new(&self.root, &first.0)?;
+        let before = fs::symlink_metadata(&first.path)?;
+        if find(path)?.is_some_and(|found| found.ino() == before.ino()) {
+            return Ok(());
+        }
+        clear(path)?;
+        fs::hard_link(&first.path, path)?;
+        if let Some(stamp) = stamp {
+            self.index.renew(stamp, &before, &fs::symlink_metadata(path)?);
+        }
         Ok(())
     }
 
     fn file_in_use(&self) -> io::Result<&File> {
-        let open = self.open.as_ref().map(|(_, file)| file);
+        let open = self.open.as_ref().map(|open| &open.file);
         open.ok_or_else(|| invalid("a block belongs to no file"))
     }
 
     /// Finishes a file after receiving its content.
-    fn complete(&mut self, size: u64, about: Option<Attributes>, recent: bool) -> io::Result<()> {
-        let (path, file) = self.open.take().ok_or_else(|| invalid("the end belongs to no file"))?;
-        let listed = self.requested.remove(&path).unwrap_or_default();
+    fn complete(
+        &mut self,
+        size: u64,
+        about: Option<&Attributes>,
+        recent: bool,
+        stamp: Option<Stamp>,
+    ) -> io::Result<()> {
+        let open = self.open.take().ok_or_else(|| invalid("the end belongs to no file"))?;
+        let listed = self.requested.remove(&open.path).unwrap_or_default();
         self.progress.done.fetch_add(listed, Ordering::Relaxed);
+        let path = &open.located.path;
         let Some(about) = about else {
             return match self.pass {
                 // The next pass removes it.
-                Pass::Early => set_time(&path, UNSURE),
-                Pass::Last => Err(io::Error::other(format!("`{}` was deleted", path.display()))),
+                Pass::Early => set_time(path, UNSURE),
+                Pass::Last => Err(deleted()),
             };
         };
-        file.set_len(size)?;
-        self.set(&path, &about, recent)
-    }
-
-    /// Sets the attributes of a file whose content is up to date.
-    fn set(&self, path: &Path, about: &Attributes, recent: bool) -> io::Result<()> {
-        about.apply(path)?;
+        open.file.set_len(size)?;
         if recent && self.pass == Pass::Early {
+            about.apply(path)?;
             return set_time(path, UNSURE);
         }
-        about.apply_time(path)
+        self.set(path, about, stamp)
+    }
+
+    /// Sets the attributes of a file whose content is up to date, and adds it to the index.
+    fn set(&mut self, path: &Path, about: &Attributes, stamp: Option<Stamp>) -> io::Result<()> {
+        about.apply(path)?;
+        about.apply_time(path)?;
+        if let Some(stamp) = stamp {
+            self.index.add(stamp, &fs::symlink_metadata(path)?);
+        }
+        Ok(())
     }
 
     pub(crate) fn finish(self) -> io::Result<()> {
-        if !self.requested.is_empty() {
-            return Err(invalid("the content of some files is missing"));
+        if let Some(path) = self.requested.keys().next() {
+            return Err(cannot("write", &self.root_path.join(path))(content_missing()));
         }
-        // Innermost first, because some may not be writable.
-        for (path, about) in self.folders.iter().rev() {
-            about.apply(path)?;
-            about.apply_time(path)?;
+        syncfs(&self.root).map_err(io::Error::from).map_err(cannot("write", &self.root_path))?;
+        match self.pass == Pass::Early || self.replays {
+            true => self.index.save(),
+            false => self.index.remove(),
         }
-        Ok(syncfs(File::open(&self.root)?)?)
     }
+}
+
+/// Returns the error for a file that disappeared in the last pass.
+pub(crate) fn deleted() -> io::Error {
+    io::Error::other("the original was deleted during the copy")
+}
+
+/// Returns the error for a requested file that the sender left out.
+pub(crate) fn content_missing() -> io::Error {
+    invalid("its content was not sent")
 }
 
 /// Returns the file of the copy that a listed one updates, if there is one.
-pub(crate) fn updated(path: &Path, linked: bool, seen: &mut HashSet<u64>) -> Option<Metadata> {
-    let found = fs::symlink_metadata(path).ok().filter(Metadata::is_file)?;
+pub(crate) fn updated(
+    path: &Path,
+    linked: bool,
+    seen: &mut HashSet<u64>,
+) -> io::Result<Option<Metadata>> {
+    let found = find(path)?.filter(Metadata::is_file);
     // Break the old hard link, so that only this file changes.
-    let is_other = found.nlink() > 1 && (!linked || !seen.insert(found.ino()));
-    (!is_other).then_some(found)
+    Ok(found.filter(|found| found.nlink() == 1 || (linked && seen.insert(found.ino()))))
 }
 
-/// Returns true if a file of the copy has the size and time of a listed one.
-pub(crate) fn is_same(found: &Metadata, size: u64, about: &Attributes) -> bool {
-    found.size() == size && (found.mtime(), found.mtime_nsec()) == about.changed
+/// Returns true if a file of the copy has the size and modification time of a listed one.
+pub(crate) fn has_size_and_time(found: &Metadata, listed: &Listed) -> bool {
+    found.size() == listed.size && (found.mtime(), found.mtime_nsec()) == listed.about.changed
 }
 
-/// Returns the hashes of a file's blocks.
-pub(crate) fn hashes(file: &File, size: usize) -> io::Result<Vec<u8>> {
-    let (mut hashes, mut block, mut offset) = (Vec::new(), vec![0; size], 0);
-    loop {
-        let length = read_block(file, &mut block, offset)?;
-        if length > 0 {
-            hashes.extend(wire::hash(&block[..length]));
-        }
-        if length < size {
-            return Ok(hashes);
-        }
-        offset += length as u64;
+/// Makes `path` a symbolic link.
+fn link(path: &Path, target: &Path, about: &Attributes) -> io::Result<()> {
+    let is_link = find(path)?.is_some_and(|found| found.is_symlink());
+    if !is_link || fs::read_link(path)?.as_os_str() != target.as_os_str() {
+        clear(path)?;
+        symlink(target, path)?;
     }
+    about.apply(path)?;
+    about.apply_time(path)
 }
 
-/// Makes `path` a hard link to `first`.
-fn link(first: &Path, path: &Path) -> io::Result<()> {
-    let inode = |path: &Path| fs::symlink_metadata(path).map(|found| found.ino());
-    if inode(path).is_ok_and(|known| inode(first).is_ok_and(|first| known == first)) {
-        return Ok(());
+/// Makes `path` a pipe, socket or device.
+fn special(path: &Path, device: u64, about: &Attributes) -> io::Result<()> {
+    let kind = FileType::from_raw_mode(about.mode);
+    let is_same = find(path)?.is_some_and(|found| {
+        FileType::from_raw_mode(found.mode()) == kind && found.rdev() == device
+    });
+    if !is_same {
+        clear(path)?;
+        mknodat(CWD, path, kind, Mode::from_raw_mode(0o600), device)?;
     }
-    clear(path)?;
-    fs::hard_link(first, path)
-}
-
-/// Deletes whatever is at a path.
-fn clear(path: &Path) -> io::Result<()> {
-    match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
-        Ok(_) => fs::remove_file(path),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-/// Replaces a part of a file with zeros, as a hole if the file system supports this.
-fn empty(file: &File, offset: u64, length: u64) -> io::Result<()> {
-    let size = file.metadata()?.size();
-    let length = length.min(size.saturating_sub(offset));
-    if length == 0 {
-        // The file grows at the end.
-        return Ok(());
-    }
-    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-    match fallocate(file, flags, offset, length) {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-            let zeros = vec![0; BLOCK];
-            let mut done = 0;
-            while done < length {
-                let more = usize::try_from(length - done).unwrap_or(BLOCK).min(BLOCK);
-                file.write_all_at(&zeros[..more], offset + done)?;
-                done += more as u64;
-            }
-            Ok(())
-        }
-        result => Ok(result?),
-    }
+    about.apply(path)?;
+    about.apply_time(path)
 }

@@ -2,116 +2,149 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use crate::attributes::Attributes;
-use crate::draft::Draft;
+use crate::blocks::Hashes;
+use crate::draft::{Draft, Version};
+use crate::files::{cannot, existing, inside, open_folder, open_root};
+use crate::index::{Index, Stamp};
 use crate::journal::Journal;
 use crate::pass::Pass;
-use crate::receive::{Progress, hashes, is_same, updated};
-use crate::wire::{self, Ask, Item, Name, invalid};
+use crate::receive::{Progress, content_missing, deleted, has_size_and_time, updated};
+use crate::wire::{self, Item, Listed, Name, invalid};
 
-/// Maximum number of blocks in a file. Their hashes fit into a message.
-const BLOCKS_MAX: u64 = 1 << 24;
-
-/// Processes the sender's messages.
+/// Processes the sender's messages. Stored paths are relative to the copy.
 pub(crate) struct Recorder<'j, W: Write> {
     journal: &'j mut Journal,
     /// The copy, below the journal's root.
-    part: PathBuf,
+    part: &'j Path,
+    /// The open copy, if it exists.
+    root: Option<File>,
+    index: Index,
     pass: Pass,
     to: BufWriter<W>,
     progress: &'j Progress,
-    /// The folder whose entries are being listed. This path and all others are below the journal's root.
-    folder: PathBuf,
+    /// The folder whose entries are being listed, and the same in the copy if it has one.
+    folder: (PathBuf, Option<File>),
     /// Inodes of files of the copy with several names that already belong to one of the sender's files.
     seen: HashSet<u64>,
     /// The file whose content is being received.
-    open: Option<PathBuf>,
+    open: Option<(PathBuf, Draft)>,
     /// Sizes of requested files.
     requested: HashMap<PathBuf, u64>,
-    /// Files that differ from the copy.
-    changed: Vec<PathBuf>,
 }
 
 impl<'j, W: Write> Recorder<'j, W> {
     pub(crate) fn new(
         journal: &'j mut Journal,
-        part: &str,
+        part: &'j Path,
         pass: Pass,
         to: W,
         progress: &'j Progress,
-    ) -> Self {
-        Self {
+    ) -> io::Result<Self> {
+        let copy = journal.root.join(part);
+        Ok(Self {
             journal,
-            part: PathBuf::from(part),
+            part,
+            root: existing(open_root(&copy)).map_err(cannot("open", &copy))?,
+            index: Index::load(&copy)?,
             pass,
             to: BufWriter::new(to),
             progress,
-            folder: PathBuf::new(),
+            folder: (PathBuf::new(), None),
             seen: HashSet::new(),
             open: None,
             requested: HashMap::new(),
-            changed: Vec::new(),
+        })
+    }
+
+    /// Processes all messages of a pass.
+    pub(crate) fn run(mut self, from: impl Read) -> io::Result<()> {
+        let result = self.read(BufReader::new(from));
+        // The next attempt continues a file that was interrupted.
+        let saved = self.open.take().map_or(Ok(()), |(path, draft)| self.save(&path, &draft));
+        result.and(saved)?;
+        if let Some(path) = self.requested.keys().next() {
+            return Err(self.failed(path, content_missing()));
+        }
+        self.keep(&Item::End)
+    }
+
+    fn read(&mut self, mut from: BufReader<impl Read>) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        loop {
+            if from.buffer().is_empty() {
+                self.to.flush()?;
+            }
+            match wire::read_into(&mut from, &mut bytes)? {
+                Item::End => return Ok(()),
+                Item::Failed { reason } => return Err(io::Error::other(reason)),
+                item => self.handle(&item, &bytes)?,
+            }
         }
     }
 
-    pub(crate) fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
-    }
-
-    pub(crate) fn handle(&mut self, item: &Item, bytes: &[u8]) -> io::Result<()> {
+    fn handle(&mut self, item: &Item, bytes: &[u8]) -> io::Result<()> {
         match item {
-            Item::Folder { path, .. } => {
-                self.folder = path.below(&self.part)?;
+            Item::Folder { path: Name(path), .. } => {
+                let found =
+                    self.root.as_ref().map_or(Ok(None), |root| existing(open_folder(root, path)));
+                self.folder = (path.clone(), found.map_err(|error| self.failed(path, error))?);
                 self.keep(item)
             }
-            Item::Subfolder { .. } | Item::Link { .. } | Item::Special { .. } | Item::FolderEnd => {
-                self.keep(item)
-            }
-            Item::File { name, size, about, recent, linked, first } => {
-                if first.is_none() {
-                    let path = name.below(&self.folder)?;
-                    if *recent && self.pass == Pass::Last {
-                        self.journal.doubt(&path);
-                    }
-                    self.file(path, *size, about, *linked)?;
+            Item::File(listed) if listed.first.is_none() => {
+                self.keep(item)?;
+                let path = self.folder.0.join(listed.name.entry()?);
+                let missing =
+                    self.file(&path, listed).map_err(|error| self.failed(&path, error))?;
+                if let Some((block, hashes)) = missing {
+                    wire::request(&mut self.to, &path, listed, block, &hashes)?;
+                    self.requested.insert(path, listed.occupied());
+                } else {
+                    self.progress.done.fetch_add(listed.occupied(), Ordering::Relaxed);
                 }
-                self.keep(item)
+                Ok(())
             }
-            Item::ListEnd => {
-                wire::write(&mut self.to, &Ask::End, &[])?;
-                self.to.flush()
-            }
-            Item::Content { path } => {
-                self.open = Some(path.below(&self.part)?);
+            Item::File(_)
+            | Item::Subfolder { .. }
+            | Item::Link { .. }
+            | Item::Special { .. }
+            | Item::FolderEnd => self.keep(item),
+            Item::ListEnd => wire::end_requests(&mut self.to),
+            Item::Content { path: Name(path) } => {
+                let draft = self.journal.drafts.get(&self.part.join(path));
+                let draft = draft.and_then(|draft| draft.ok_or_else(unexpected));
+                self.open = Some((path.clone(), draft.map_err(|error| self.failed(path, error))?));
                 Ok(())
             }
             Item::Block { offset } => {
                 self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-                let block = self.draft()?.block;
-                let is_valid = offset.is_multiple_of(block as u64)
-                    && offset / (block as u64) < BLOCKS_MAX
-                    && bytes.len() <= block;
-                if !is_valid {
+                let (_, draft) = self.open.as_mut().ok_or_else(unexpected)?;
+                if !offset.is_multiple_of(draft.block as u64) || bytes.len() > draft.block {
                     return Err(invalid("a block has an invalid place or size"));
                 }
-                let stored = self.journal.store(bytes)?;
-                self.draft()?.add(*offset, stored);
+                draft.add(*offset, self.journal.store(bytes)?);
                 Ok(())
             }
             Item::Hole { offset, length } => {
-                self.draft()?.empty(*offset, *length);
+                let (_, draft) = self.open.as_mut().ok_or_else(unexpected)?;
+                draft.empty(*offset, *length);
                 Ok(())
             }
-            Item::ContentEnd { size, about, recent } => {
-                self.complete(*size, about.as_ref(), *recent)
+            Item::ContentEnd { size, about, recent, stamp } => {
+                self.complete(*size, about.as_ref(), *recent, *stamp)
             }
             Item::End | Item::Failed { .. } => Ok(()),
         }
+    }
+
+    /// Adds the path of a file of the copy to an error.
+    fn failed(&self, path: &Path, error: io::Error) -> io::Error {
+        cannot("update", &self.journal.root.join(self.part).join(path))(error)
     }
 
     /// Adds a message to the journal's list in the last pass.
@@ -122,91 +155,87 @@ impl<'j, W: Write> Recorder<'j, W> {
         }
     }
 
-    /// Requests the content of a file if neither the copy nor the journal has it.
-    fn file(
-        &mut self,
-        path: PathBuf,
-        size: u64,
-        about: &Attributes,
-        linked: bool,
-    ) -> io::Result<()> {
-        self.progress.total.fetch_add(size, Ordering::Relaxed);
-        let progress = self.progress;
-        let done = || progress.done.fetch_add(size, Ordering::Relaxed);
-        let copy = self.journal.root.join(&path);
-        let old = updated(&copy, linked, &mut self.seen);
-        let is_unsure = self.journal.unsure.contains(&Name(path.clone()));
-        if old.as_ref().is_some_and(|old| is_same(old, size, about)) && !is_unsure {
-            self.journal.drafts.remove(&path);
-            done();
-            return Ok(());
-        }
-        if self.pass == Pass::Last {
-            self.changed.push(path.clone());
-        }
-        let inode = old.as_ref().map(Metadata::ino);
-        let known = self.journal.drafts.remove(&path).filter(|draft| draft.updates(inode));
-        let mut draft = known.unwrap_or_else(|| Draft::new(inode, size));
-        if draft.is_complete(size, about) {
-            self.journal.drafts.insert(path, draft);
-            done();
-            return Ok(());
-        }
-        if old.is_some() && draft.base.is_empty() {
-            draft.base = hashes(&File::open(&copy)?, draft.block)?;
-        }
-        let ask = Ask::Content { path: below(&path, &self.part)?, block: draft.block };
-        wire::write(&mut self.to, &ask, &draft.expect())?;
-        self.journal.drafts.insert(path.clone(), draft);
-        self.requested.insert(path, size);
-        Ok(())
+    fn save(&mut self, path: &Path, draft: &Draft) -> io::Result<()> {
+        let saved = self.journal.drafts.insert(&self.part.join(path), draft);
+        saved.map_err(|error| self.failed(path, error))
     }
 
-    /// Returns what was received of the current file.
-    fn draft(&mut self) -> io::Result<&mut Draft> {
-        let open = self.open.as_ref().and_then(|path| self.journal.drafts.get_mut(path));
-        open.ok_or_else(|| invalid("a block belongs to no file"))
+    /// If neither the copy nor the journal has the content of a file, returns the size and hashes of the blocks that
+    /// they have.
+    fn file(&mut self, path: &Path, listed: &Listed) -> io::Result<Option<(usize, Hashes)>> {
+        self.progress.total.fetch_add(listed.occupied(), Ordering::Relaxed);
+        let key = Name(self.part.join(path));
+        if listed.recent && self.pass == Pass::Last {
+            self.journal.doubt(&key.0);
+        }
+        let copy = self.folder.1.as_ref().map(|folder| inside(folder, &listed.name.0));
+        let old =
+            copy.as_ref().map_or(Ok(None), |copy| updated(copy, listed.linked, &mut self.seen))?;
+        let is_unchanged = |old: &Metadata| match listed.stamp {
+            Some(stamp) => self.index.has(stamp, old),
+            None => !self.journal.unsure.contains(&key),
+        };
+        if old.as_ref().is_some_and(|old| has_size_and_time(old, listed) && is_unchanged(old)) {
+            self.journal.drafts.remove(&key.0);
+            return Ok(None);
+        }
+        let inode = old.as_ref().map(Metadata::ino);
+        let known = self.journal.drafts.get(&key.0)?.filter(|draft| draft.updates(inode));
+        let mut draft = known.unwrap_or_else(|| Draft::new(inode, listed.occupied()));
+        if draft.is_complete(listed) {
+            self.keep_content(path, &draft, listed.size, &listed.about, listed.stamp)?;
+            return Ok(None);
+        }
+        let base = match copy.filter(|_| old.is_some()) {
+            Some(copy) => self.journal.drafts.base(&mut draft, &copy)?,
+            None => Hashes::default(),
+        };
+        let hashes = draft.expect(base);
+        self.journal.drafts.insert(&key.0, &draft)?;
+        Ok(Some((draft.block, hashes)))
     }
 
     /// Finishes a file after receiving its content.
-    fn complete(&mut self, size: u64, about: Option<&Attributes>, recent: bool) -> io::Result<()> {
-        if let Some(about) = about {
-            self.draft()?.complete(size, about.clone(), recent);
-        }
-        let path = self.open.take().ok_or_else(|| invalid("the end belongs to no file"))?;
+    fn complete(
+        &mut self,
+        size: u64,
+        about: Option<&Attributes>,
+        recent: bool,
+        stamp: Option<Stamp>,
+    ) -> io::Result<()> {
+        let (path, mut draft) = self.open.take().ok_or_else(unexpected)?;
         let listed = self.requested.remove(&path).unwrap_or_default();
         self.progress.done.fetch_add(listed, Ordering::Relaxed);
-        match (about, self.pass) {
-            (Some(_), _) => Ok(()),
-            (None, Pass::Early) => {
-                self.journal.drafts.remove(&path);
-                Ok(())
-            }
-            (None, Pass::Last) => {
-                Err(io::Error::other(format!("`{}` was deleted", path.display())))
-            }
-        }
+        let Some(about) = about else {
+            return match self.pass {
+                Pass::Early => Ok(()),
+                Pass::Last => Err(self.failed(&path, deleted())),
+            };
+        };
+        draft.complete(Version { size, changed: about.changed, recent, stamp });
+        self.save(&path, &draft)?;
+        self.keep_content(&path, &draft, size, about, stamp)
     }
 
-    /// Adds the content of all changed files to the journal's list in the last pass.
-    pub(crate) fn finish(self) -> io::Result<()> {
-        if !self.requested.is_empty() {
-            return Err(invalid("the content of some files is missing"));
-        }
+    /// Adds the content of a file to the journal's list in the last pass.
+    fn keep_content(
+        &mut self,
+        path: &Path,
+        draft: &Draft,
+        size: u64,
+        about: &Attributes,
+        stamp: Option<Stamp>,
+    ) -> io::Result<()> {
         if self.pass == Pass::Early {
             return Ok(());
         }
-        for path in self.changed {
-            let missing = || invalid("the content of a file is missing");
-            let draft = self.journal.drafts.remove(&path).ok_or_else(missing)?;
-            self.journal.keep_content(below(&path, &self.part)?, &draft)?;
-            self.journal.drafts.insert(path, draft);
-        }
-        self.journal.keep(Item::End)
+        self.journal.keep(Item::Content { path: Name(path.to_owned()) })?;
+        self.journal.keep_blocks(draft)?;
+        let about = Some(about.clone());
+        self.journal.keep(Item::ContentEnd { size, about, recent: false, stamp })
     }
 }
 
-/// Returns the path of a file in a copy.
-fn below(path: &Path, part: &Path) -> io::Result<Name> {
-    path.strip_prefix(part).map(|path| Name(path.to_owned())).map_err(io::Error::other)
+fn unexpected() -> io::Error {
+    invalid("content was sent that was not requested")
 }

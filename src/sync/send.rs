@@ -5,38 +5,52 @@ use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use rustix::fs::{CWD, Mode, OFlags, openat, readlinkat, syncfs};
+use rustix::fs::{readlinkat, syncfs};
 
 use crate::attributes::Attributes;
 use crate::below::{below, path_of};
+use crate::blocks::{Blocks, Hashes};
+use crate::files::{cannot, existing, open_folder, open_root};
+use crate::index::Stamp;
 use crate::pass::Pass;
-use crate::wire::{self, Ask, BLOCK, BLOCK_MIN, HASH, Item, Name, invalid};
+use crate::wire::{self, Ask, BLOCK, BLOCK_MIN, Item, Listed, Name, invalid};
 
 /// Size of the buffer for outgoing messages.
 const BUFFER: usize = 256 * 1024;
 
-/// Sends a folder to [`receive`](crate::receive()). If it may change meanwhile, first writes its file system to the disk.
+/// Sends a folder to [`receive`](crate::receive()). If it may change meanwhile, first syncs its file system.
 ///
 /// # Errors
 ///
-/// If the folder cannot be read, or the connection breaks. The receiver gets the error as well.
+/// If anything in the folder cannot be read, or the connection breaks. The receiver gets the error as well.
 pub fn send(folder: &Path, pass: Pass, from: impl Read + Send, to: impl Write) -> io::Result<()> {
+    send_at(SystemTime::now(), folder, pass, from, to)
+}
+
+/// Like [`send`], with the current time as `synced`.
+pub(crate) fn send_at(
+    synced: SystemTime,
+    folder: &Path,
+    pass: Pass,
+    from: impl Read + Send,
+    to: impl Write,
+) -> io::Result<()> {
     let asks = Asks::default();
     let mut to = BufWriter::with_capacity(BUFFER, to);
-    let synced = SystemTime::now();
-    let root = match open(folder, pass) {
+    let root = match open(folder, pass).map_err(cannot("read", folder)) {
         Ok(root) => root,
         Err(error) => return fail(&mut to, error),
     };
     std::thread::scope(|scope| {
         // Read and write at the same time. Otherwise, both sides could wait for each other.
         scope.spawn(|| asks.read(from));
-        let mut sender = Sender { to, root, synced, asks: &asks, linked: HashMap::new() };
+        let mut sender =
+            Sender { to, root_path: folder, root, synced, asks: &asks, linked: HashMap::new() };
         match sender.run() {
             Ok(()) => {
                 sender.send(&Item::End)?;
@@ -48,10 +62,9 @@ pub fn send(folder: &Path, pass: Pass, from: impl Read + Send, to: impl Write) -
 }
 
 fn open(folder: &Path, pass: Pass) -> io::Result<File> {
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let root = File::from(openat(CWD, folder, flags, Mode::empty())?);
+    let root = open_root(folder)?;
     if pass == Pass::Early {
-        syncfs(File::open(path_of(&root))?)?;
+        syncfs(&root)?;
     }
     Ok(root)
 }
@@ -68,7 +81,8 @@ pub fn refuse(to: &mut impl Write, reason: String) -> io::Result<()> {
 
 /// Tells the receiver why the copy failed, and returns the error.
 fn fail(to: &mut impl Write, error: io::Error) -> io::Result<()> {
-    refuse(to, error.to_string())?;
+    // If the connection is broken, the receiver fails anyway, and the first error says more.
+    refuse(to, error.to_string()).ok();
     Err(error)
 }
 
@@ -79,7 +93,7 @@ struct Request {
     /// Size of the blocks.
     block: usize,
     /// Hashes of the blocks that the receiver has.
-    hashes: Vec<u8>,
+    hashes: Hashes,
 }
 
 /// Requests of the receiver that are not answered yet.
@@ -104,13 +118,11 @@ impl Asks {
     fn read(&self, from: impl Read) {
         let mut from = BufReader::new(from);
         loop {
-            let ask = wire::read(&mut from);
+            let request = read_request(&mut from);
             let mut waiting = self.lock();
-            match ask {
-                Ok((Ask::Content { path, block }, hashes)) => {
-                    waiting.files.push_back(Request { path, block, hashes });
-                }
-                Ok((Ask::End, _)) => waiting.ended = Some(Ok(())),
+            match request {
+                Ok(Some(request)) => waiting.files.push_back(request),
+                Ok(None) => waiting.ended = Some(Ok(())),
                 Err(error) => waiting.ended = Some(Err(error.to_string())),
             }
             self.changed.notify_one();
@@ -139,8 +151,21 @@ impl Asks {
     }
 }
 
+/// Reads the next request. Returns `None` after the last one.
+fn read_request(from: &mut impl Read) -> io::Result<Option<Request>> {
+    let (Ask::Content { path, block, runs }, hashes) = wire::read(from)? else {
+        return Ok(None);
+    };
+    if !(BLOCK_MIN..=BLOCK).contains(&block) {
+        return Err(invalid("the size of a block is invalid"));
+    }
+    Ok(Some(Request { path, block, hashes: Hashes::decode(&hashes, runs)? }))
+}
+
 struct Sender<'s, W: Write> {
     to: BufWriter<W>,
+    /// Path of the folder, for errors.
+    root_path: &'s Path,
     root: File,
     /// When its file system began to be written to the disk.
     synced: SystemTime,
@@ -153,54 +178,58 @@ impl<W: Write> Sender<'_, W> {
     fn run(&mut self) -> io::Result<()> {
         let mut folders = vec![PathBuf::new()];
         while let Some(path) = folders.pop() {
-            // It may have been deleted or replaced in the meantime.
-            let Ok(folder) = below(&self.root, &path) else { continue };
-            let found = folder.metadata()?;
-            if found.is_dir() {
-                self.list(&path, &folder, &found, &mut folders)?;
+            let folder = existing(open_folder(&self.root, &path));
+            if let Some(folder) = folder.map_err(self.unreadable(&path))? {
+                self.list(&path, &folder, &mut folders)?;
             }
+        }
+        // A deleted folder looks like an empty one, which would empty the copy.
+        if self.root.metadata().map_err(cannot("read", self.root_path))?.nlink() == 0 {
+            return Err(cannot("read", self.root_path)(io::Error::other("it was deleted")));
         }
         self.send(&Item::ListEnd)?;
         loop {
             self.to.flush()?;
-            let Some(request) = self.asks.wait()? else { return Ok(()) };
+            let Some(request) = self.asks.wait()? else {
+                return Ok(());
+            };
             self.content(request)?;
         }
+    }
+
+    /// Returns a function that adds a path below the folder to an error.
+    fn unreadable(&self, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+        move |error| cannot("read", &self.root_path.join(path))(error)
     }
 
     fn send(&mut self, item: &Item) -> io::Result<()> {
         wire::write(&mut self.to, item, &[])
     }
 
+    /// Sends the message that lists a path.
+    fn send_about(&mut self, path: &Path, item: &Item) -> io::Result<()> {
+        self.send(item).map_err(|error| cannot("send", &self.root_path.join(path))(error))
+    }
+
     /// Lists a folder, and adds the folders in it to `more`.
-    fn list(
-        &mut self,
-        path: &Path,
-        folder: &File,
-        found: &Metadata,
-        more: &mut Vec<PathBuf>,
-    ) -> io::Result<()> {
-        let about = Attributes::read(found, &path_of(folder))?;
-        self.send(&Item::Folder { path: Name(path.to_owned()), about })?;
+    fn list(&mut self, path: &Path, folder: &File, more: &mut Vec<PathBuf>) -> io::Result<()> {
+        let about = folder.metadata().and_then(|found| Attributes::read(&found, &path_of(folder)));
+        let about = about.map_err(self.unreadable(path))?;
+        self.send_about(path, &Item::Folder { path: Name(path.to_owned()), about })?;
         let entries = match fs::read_dir(path_of(folder)) {
-            Ok(entries) => entries,
-            // It was deleted in the meantime.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return self.send(&Item::FolderEnd);
-            }
-            Err(error) => return Err(error),
+            Err(_) if folder.metadata().is_ok_and(|found| found.nlink() == 0) => None,
+            entries => Some(entries.map_err(self.unreadable(path))?),
         };
-        for entry in entries {
-            let name = PathBuf::from(entry?.file_name());
-            let Ok(file) = below(folder, &name) else { continue };
-            let found = file.metadata()?;
+        for entry in entries.into_iter().flatten() {
+            let name = PathBuf::from(entry.map_err(self.unreadable(path))?.file_name());
             let path = path.join(&name);
-            if found.is_dir() {
+            let item = self.entry(folder, Name(name), &path);
+            let Some(item) = item.map_err(self.unreadable(&path))? else {
+                continue;
+            };
+            self.send_about(&path, &item)?;
+            if matches!(item, Item::Subfolder { .. }) {
                 more.push(path);
-                self.send(&Item::Subfolder { name: Name(name) })?;
-            } else {
-                let item = self.entry(Name(name), path, &file, &found)?;
-                self.send(&item)?;
             }
             // Answer requests early, so that they do not pile up.
             while let Some(request) = self.asks.next() {
@@ -210,92 +239,79 @@ impl<W: Write> Sender<'_, W> {
         self.send(&Item::FolderEnd)
     }
 
-    fn entry(
-        &mut self,
-        name: Name,
-        path: PathBuf,
-        file: &File,
-        found: &Metadata,
-    ) -> io::Result<Item> {
-        let about = Attributes::read(found, &path_of(file))?;
+    /// Describes an entry of a folder. Returns `None` if it no longer exists.
+    fn entry(&mut self, folder: &File, name: Name, path: &Path) -> io::Result<Option<Item>> {
+        let Some(file) = existing(below(folder, &name.0))? else {
+            return Ok(None);
+        };
+        let found = file.metadata()?;
+        if found.is_dir() {
+            return Ok(Some(Item::Subfolder { name }));
+        }
+        let about = Attributes::read(&found, &path_of(&file))?;
         if found.is_symlink() {
-            let target = OsString::from_vec(readlinkat(file, "", Vec::new())?.into_bytes());
-            return Ok(Item::Link { name, target: Name(target.into()), about });
+            let target = OsString::from_vec(readlinkat(&file, "", Vec::new())?.into_bytes());
+            return Ok(Some(Item::Link { name, target: Name(target.into()), about }));
         }
         if !found.is_file() {
-            return Ok(Item::Special { name, device: found.rdev(), about });
+            return Ok(Some(Item::Special { name, device: found.rdev(), about }));
         }
         let linked = found.nlink() > 1;
         let mut first = None;
         if linked {
             let known =
-                self.linked.entry((found.dev(), found.ino())).or_insert_with(|| path.clone());
-            first = (*known != path).then(|| Name(known.clone()));
+                self.linked.entry((found.dev(), found.ino())).or_insert_with(|| path.to_owned());
+            first = (known != path).then(|| Name(known.clone()));
         }
-        let recent = about.is_recent(self.synced);
-        Ok(Item::File { name, size: found.size(), about, recent, linked, first })
+        let (size, recent) = (found.size(), about.is_recent(self.synced));
+        let stamp = Some(Stamp::new(&found, self.synced));
+        let allocated = Some(found.blocks().saturating_mul(512)).filter(|bytes| *bytes < size);
+        Ok(Some(Item::File(Listed { name, size, about, recent, linked, first, stamp, allocated })))
     }
 
-    /// Sends the zeros before `end`, if there are any.
-    fn send_hole(&mut self, end: u64, length: u64) -> io::Result<()> {
-        match length {
+    /// Opens a file for reading. Returns `None` if it no longer exists.
+    fn open_file(&self, path: &Path) -> io::Result<Option<(File, Metadata, Attributes)>> {
+        let Some(file) = existing(below(&self.root, path))? else {
+            return Ok(None);
+        };
+        let found = file.metadata()?;
+        if !found.is_file() {
+            return Ok(None);
+        }
+        let about = Attributes::read(&found, &path_of(&file))?;
+        Ok(Some((File::open(path_of(&file))?, found, about)))
+    }
+
+    /// Sends the zeros between two offsets, if there are any.
+    fn send_hole(&mut self, offset: u64, end: u64) -> io::Result<()> {
+        match end - offset {
             0 => Ok(()),
-            _ => self.send(&Item::Hole { offset: end - length, length }),
+            length => self.send(&Item::Hole { offset, length }),
         }
     }
 
     /// Sends the blocks of a file that the receiver does not have.
     fn content(&mut self, Request { path, block: size, hashes }: Request) -> io::Result<()> {
-        if !(BLOCK_MIN..=BLOCK).contains(&size) {
-            return Err(invalid("the size of a block is invalid"));
-        }
-        let opened = below(&self.root, &path.0).and_then(|file| {
-            let found = file.metadata()?;
-            let about = Attributes::read(&found, &path_of(&file))?;
-            let file = if found.is_file() { Some(File::open(path_of(&file))?) } else { None };
-            Ok(file.map(|file| (file, about)))
-        });
-        self.send(&Item::Content { path })?;
-        let Ok(Some((file, about))) = opened else {
-            return self.send(&Item::ContentEnd { size: 0, about: None, recent: true });
+        let opened = self.open_file(&path.0).map_err(self.unreadable(&path.0))?;
+        self.send(&Item::Content { path: path.clone() })?;
+        let Some((file, found, about)) = opened else {
+            return self.send(&Item::ContentEnd {
+                size: 0,
+                about: None,
+                recent: true,
+                stamp: None,
+            });
         };
-        let mut known = hashes.chunks_exact(HASH);
-        let mut block = vec![0; size];
-        let (mut offset, mut hole) = (0, 0);
-        loop {
-            let length = read_block(&file, &mut block, offset)?;
-            let block = &block[..length];
-            let is_known = known.next().is_some_and(|known| known == wire::hash(block));
-            let is_empty = length > 0 && !is_known && block.iter().all(|byte| *byte == 0);
-            if is_empty {
-                hole += length as u64;
-            } else {
-                self.send_hole(offset, std::mem::take(&mut hole))?;
-                if length > 0 && !is_known {
-                    wire::write(&mut self.to, &Item::Block { offset }, block)?;
-                }
+        let (mut blocks, mut end) = (Blocks::new(&file, size), 0);
+        while let Some((offset, block)) = blocks.read().map_err(self.unreadable(&path.0))? {
+            self.send_hole(end, offset)?;
+            if hashes.get(offset / size as u64).is_none_or(|known| *known != wire::hash(block)) {
+                wire::write(&mut self.to, &Item::Block { offset }, block)?;
             }
-            offset += length as u64;
-            if length < size {
-                break;
-            }
+            end = offset + block.len() as u64;
         }
-        self.send_hole(offset, hole)?;
-        let recent = about.is_recent(self.synced);
-        self.send(&Item::ContentEnd { size: offset, about: Some(about), recent })
+        self.send_hole(end, blocks.offset)?;
+        let (recent, stamp) = (about.is_recent(self.synced), Some(Stamp::new(&found, self.synced)));
+        self.send(&Item::ContentEnd { size: blocks.offset, about: Some(about), recent, stamp })
     }
-}
-
-/// Reads a whole block, or less at the end of the file.
-pub(crate) fn read_block(file: &File, block: &mut [u8], offset: u64) -> io::Result<usize> {
-    let mut length = 0;
-    while length < block.len() {
-        match file.read_at(&mut block[length..], offset + length as u64) {
-            Ok(0) => break,
-            Ok(more) => length += more,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(length)
 }

@@ -1,5 +1,10 @@
 //! Copies real folders, which change between the passes.
 
+mod bench;
+mod changes;
+mod errors;
+mod sizes;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{BufRead, BufReader, Seek, SeekFrom, Write};

@@ -11,6 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::attributes::Attributes;
+use crate::blocks::Hashes;
+use crate::index::Stamp;
 
 /// Maximum size of the blocks that are compared in bytes, and the usual one.
 pub(crate) const BLOCK: usize = 128 * 1024;
@@ -21,7 +23,7 @@ pub(crate) const HASH: usize = 16;
 /// Maximum size of a message in bytes.
 const MESSAGE_MAX: u32 = 1 << 20;
 /// Maximum number of bytes after a message: the hashes of a file of 2 TB.
-const BYTES_MAX: u32 = 1 << 28;
+pub(crate) const BYTES_MAX: u32 = 1 << 28;
 
 /// Returns the hash of a block.
 pub(crate) fn hash(block: &[u8]) -> [u8; HASH] {
@@ -29,8 +31,21 @@ pub(crate) fn hash(block: &[u8]) -> [u8; HASH] {
 }
 
 /// A relative path, which may not be UTF-8.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Eq)]
 pub(crate) struct Name(pub(crate) PathBuf);
+
+/// Compares bytes. As paths, `a` and `a/` would be equal, but as values of extended attributes they are not.
+impl PartialEq for Name {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_os_str() == other.0.as_os_str()
+    }
+}
+
+impl std::hash::Hash for Name {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.0.as_os_str().hash(state);
+    }
+}
 
 impl Serialize for Name {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -61,6 +76,45 @@ impl Name {
         let is_folder = self.0.as_os_str().is_empty();
         Ok(if is_folder { folder.to_owned() } else { folder.join(&self.0) })
     }
+
+    /// Returns the name of an entry of a folder.
+    ///
+    /// # Errors
+    ///
+    /// If it is a path.
+    pub(crate) fn entry(&self) -> io::Result<&Path> {
+        match self.0.file_name() == Some(self.0.as_os_str()) {
+            true => Ok(&self.0),
+            false => Err(invalid("a name is a path")),
+        }
+    }
+}
+
+/// A file in the sender's list.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Listed {
+    pub(crate) name: Name,
+    pub(crate) size: u64,
+    pub(crate) about: Attributes,
+    /// Whether another change may not change its modification time.
+    pub(crate) recent: bool,
+    /// Whether it has other names.
+    pub(crate) linked: bool,
+    /// Path of another name of the same file.
+    pub(crate) first: Option<Name>,
+    /// Older senders have no stamps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stamp: Option<Stamp>,
+    /// Bytes on the disk, if these are fewer than its size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) allocated: Option<u64>,
+}
+
+impl Listed {
+    /// Returns the size without holes.
+    pub(crate) fn occupied(&self) -> u64 {
+        self.allocated.unwrap_or(self.size)
+    }
 }
 
 /// Messages from the sender. Entries are listed folder by folder.
@@ -72,17 +126,7 @@ pub(crate) enum Item {
     /// A folder, whose entries follow later.
     Subfolder { name: Name },
     /// A file.
-    File {
-        name: Name,
-        size: u64,
-        about: Attributes,
-        /// Whether another change may not change its time.
-        recent: bool,
-        /// Whether it has other names.
-        linked: bool,
-        /// Path of another name of the same file.
-        first: Option<Name>,
-    },
+    File(Listed),
     /// A symbolic link.
     Link { name: Name, target: Name, about: Attributes },
     /// A pipe, socket or device.
@@ -98,7 +142,14 @@ pub(crate) enum Item {
     /// Zeros.
     Hole { offset: u64, length: u64 },
     /// All blocks of the file were sent. `None` if it no longer exists.
-    ContentEnd { size: u64, about: Option<Attributes>, recent: bool },
+    ContentEnd {
+        size: u64,
+        about: Option<Attributes>,
+        recent: bool,
+        /// Taken before the content was read.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stamp: Option<Stamp>,
+    },
     /// Everything was sent.
     End,
     /// The sender cannot continue.
@@ -115,6 +166,9 @@ pub(crate) enum Ask {
         /// Size of these blocks in bytes. Older versions always use [`BLOCK`].
         #[serde(default = "usual_block", skip_serializing_if = "is_usual_block")]
         block: usize,
+        /// Whether the hashes are encoded as runs, which leave out holes.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        runs: bool,
     },
     /// There are no more requests.
     End,
@@ -128,9 +182,31 @@ fn is_usual_block(block: &usize) -> bool {
     *block == BLOCK
 }
 
+/// Requests the content of a listed file, except for the blocks of this size that have these hashes.
+pub(crate) fn request(
+    to: &mut impl Write,
+    path: &Path,
+    listed: &Listed,
+    block: usize,
+    hashes: &Hashes,
+) -> io::Result<()> {
+    // Exactly the senders with stamps understand runs.
+    let runs = listed.stamp.is_some();
+    write(to, &Ask::Content { path: Name(path.to_owned()), block, runs }, &hashes.encode(runs))
+}
+
+/// Tells the sender that there are no more requests.
+pub(crate) fn end_requests(to: &mut impl Write) -> io::Result<()> {
+    write(to, &Ask::End, &[])?;
+    to.flush()
+}
+
 /// Writes a message and the bytes that belong to it.
 pub(crate) fn write(to: &mut impl Write, message: &impl Serialize, bytes: &[u8]) -> io::Result<()> {
     let message = serde_json::to_vec(message)?;
+    if message.len() > MESSAGE_MAX as usize {
+        return Err(invalid("a path or its attributes are too long"));
+    }
     for part in [message.as_slice(), bytes] {
         let length = u32::try_from(part.len()).map_err(io::Error::other)?;
         to.write_all(&length.to_be_bytes())?;

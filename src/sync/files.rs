@@ -1,0 +1,129 @@
+//! Finds and deletes files below a folder, at any depth and with a few file descriptors, and names them in errors.
+
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, Mode, OFlags, openat};
+
+use crate::below::{below, path_of};
+
+/// Number of characters that errors show of each end of a long path.
+const SHOWN_MAX: usize = 300;
+
+/// Returns a function that adds the action and the path to an error.
+pub(crate) fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| {
+        let path: Vec<char> = path.to_string_lossy().trim_end_matches('/').chars().collect();
+        let path: String = match path.len() > 2 * SHOWN_MAX {
+            true => [&path[..SHOWN_MAX], &['…'], &path[path.len() - SHOWN_MAX..]].concat(),
+            false => path,
+        }
+        .into_iter()
+        .collect();
+        io::Error::new(error.kind(), format!("cannot {action} `{path}`: {error}"))
+    }
+}
+
+/// Returns `None` if a file does not exist, also because a folder above it was replaced. No other error may be skipped.
+pub(crate) fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    match result {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Opens the folder that is copied, or its copy.
+pub(crate) fn open_root(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    Ok(openat(CWD, path, flags, Mode::empty())?.into())
+}
+
+/// Opens a folder below another one, without following links.
+pub(crate) fn open_folder(root: &File, path: &Path) -> io::Result<File> {
+    let folder = below(root, path)?;
+    match folder.metadata()?.is_dir() {
+        true => Ok(folder),
+        false => Err(io::ErrorKind::NotADirectory.into()),
+    }
+}
+
+/// Returns a short path to an entry of an open folder. It is valid while the folder stays open.
+pub(crate) fn inside(folder: &File, name: impl AsRef<Path>) -> PathBuf {
+    path_of(folder).join(name)
+}
+
+/// A file below a folder, with a path that is short however deep the file is.
+#[derive(Debug)]
+pub(crate) struct Located {
+    pub(crate) path: PathBuf,
+    /// Keeps `path` valid.
+    _parent: File,
+}
+
+impl Located {
+    pub(crate) fn new(root: &File, path: &Path) -> io::Result<Self> {
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Err(io::ErrorKind::InvalidFilename.into());
+        };
+        let parent = open_folder(root, parent)?;
+        Ok(Self { path: inside(&parent, name), _parent: parent })
+    }
+}
+
+/// Returns the metadata of whatever is at a path, without following a link.
+pub(crate) fn find(path: &Path) -> io::Result<Option<Metadata>> {
+    existing(fs::symlink_metadata(path))
+}
+
+/// Deletes whatever is at a path.
+pub(crate) fn clear(path: &Path) -> io::Result<()> {
+    match find(path)? {
+        Some(found) if found.is_dir() => {
+            empty_folder(open_root(path)?)?;
+            fs::remove_dir(path)
+        }
+        Some(_) => fs::remove_file(path),
+        None => Ok(()),
+    }
+}
+
+/// Deletes everything in a folder. [`fs::remove_dir_all`] would need a file descriptor for each level.
+fn empty_folder(mut folder: File) -> io::Result<()> {
+    let identity = |folder: &File| folder.metadata().map(|found| (found.dev(), found.ino()));
+    // For each folder above: its identity, the subfolder that is being emptied, and the remaining ones.
+    let mut above = Vec::new();
+    let mut subfolders = remove_files(&folder)?;
+    loop {
+        if let Some(name) = subfolders.pop() {
+            let inner = open_folder(&folder, Path::new(&name))?;
+            above.push((identity(&folder)?, name, subfolders));
+            (subfolders, folder) = (remove_files(&inner)?, inner);
+            continue;
+        }
+        let Some((expected, name, remaining)) = above.pop() else {
+            return Ok(());
+        };
+        (subfolders, folder) = (remaining, open_root(&inside(&folder, ".."))?);
+        if identity(&folder)? != expected {
+            return Err(io::Error::other("a folder was moved while it was being deleted"));
+        }
+        fs::remove_dir(inside(&folder, name))?;
+    }
+}
+
+/// Deletes all entries of a folder except for its subfolders, and returns their names.
+fn remove_files(folder: &File) -> io::Result<Vec<OsString>> {
+    let mut subfolders = Vec::new();
+    for entry in fs::read_dir(path_of(folder))? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => subfolders.push(entry.file_name()),
+            false => fs::remove_file(entry.path())?,
+        }
+    }
+    Ok(subfolders)
+}

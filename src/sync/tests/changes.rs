@@ -1,0 +1,167 @@
+//! Which files are compared again, and which are not.
+
+use super::bench::{Bench, Way};
+use super::*;
+
+const NOTHING: [&str; 0] = [];
+
+/// Overwrites a file without changing its size or modification time.
+fn overwrite(path: &Path, content: &[u8]) {
+    let ctime = || fs::metadata(path).map(|found| (found.ctime(), found.ctime_nsec())).unwrap();
+    let before = ctime();
+    while ctime() == before {
+        write(path, content);
+    }
+}
+
+#[test]
+fn a_replaced_file_with_the_same_size_and_time_is_copied() {
+    for bench in Bench::both() {
+        for (folder, version) in [("current", b"1.2.3"), ("next", b"1.2.4")] {
+            fs::create_dir(bench.from.join(folder)).unwrap();
+            write(&bench.from.join(folder).join("version"), version);
+        }
+        bench.update();
+        fs::remove_dir_all(bench.from.join("current")).unwrap();
+        fs::rename(bench.from.join("next"), bench.from.join("current")).unwrap();
+        bench.update();
+        bench.check();
+    }
+}
+
+#[test]
+fn only_files_that_changed_on_either_side_are_compared() {
+    for bench in Bench::both() {
+        for name in ["original", "copy", "same", "linked"] {
+            write(&bench.from.join(name), b"one");
+        }
+        write(&bench.from.join("empty"), b"");
+        fs::hard_link(bench.from.join("linked"), bench.from.join("link")).unwrap();
+        bench.update();
+        assert_eq!(bench.update().requested, NOTHING);
+        overwrite(&bench.from.join("original"), b"two");
+        overwrite(&bench.to.join("copy"), b"two");
+        assert_eq!(bench.update().requested, ["copy", "original"]);
+        bench.check();
+        assert_eq!(bench.update().requested, NOTHING);
+    }
+}
+
+#[test]
+fn a_file_with_a_recent_ctime_is_compared_again() {
+    let bench = Bench::new(Way::Direct);
+    let path = bench.from.join("file");
+    write(&path, b"one");
+    let found = fs::metadata(&path).unwrap();
+    let stamp = crate::index::Stamp::new(&found, std::time::UNIX_EPOCH);
+    assert!(!stamp.is_unchanged_since(stamp));
+    let mut index = crate::index::Index::load(&bench.to).unwrap();
+    index.add(stamp, &found);
+    index.save().unwrap();
+    assert!(!crate::index::Index::load(&bench.to).unwrap().has(stamp, &found));
+}
+
+#[test]
+fn a_copy_without_an_index_is_compared_once() {
+    for bench in Bench::both() {
+        for (name, original, copy) in [("same", b"one", b"one"), ("stale", b"new", b"old")] {
+            write(&bench.from.join(name), original);
+            write(&bench.to.join(name), copy);
+        }
+        assert_eq!(bench.update().received, 3);
+        bench.check();
+        assert_eq!(bench.update().requested, NOTHING);
+        fs::write(bench.to.with_file_name(".to.muster-index"), [7; 40]).unwrap();
+        assert_eq!(bench.update().requested, ["same", "stale"]);
+    }
+}
+
+#[test]
+fn the_journal_uses_the_index_of_the_first_copy() {
+    let mut bench = Bench::new(Way::Direct);
+    write(&bench.from.join("file"), b"one");
+    bench.update();
+    bench.way = Way::Journal;
+    assert_eq!(bench.update().requested, NOTHING);
+}
+
+#[test]
+fn the_last_pass_of_a_local_copy_finds_the_change_and_deletes_the_index() {
+    let bench = Bench::new(Way::Direct);
+    let index = bench.to.with_file_name(".to.muster-index");
+    write(&bench.from.join("file"), b"one");
+    bench.update();
+    assert!(index.exists());
+    overwrite(&bench.from.join("file"), b"two");
+    copy(&bench.from, &bench.to, Pass::Last);
+    bench.check();
+    assert!(!index.exists());
+}
+
+#[test]
+fn a_change_between_the_passes_of_a_journal_is_copied() {
+    for is_old_sender in [false, true] {
+        let mut bench = Bench::new(Way::Journal);
+        bench.is_old_sender = is_old_sender;
+        let path = bench.from.join("file");
+        write(&path, b"one");
+        let (mut journal, progress) = (bench.journal().unwrap(), Progress::default());
+        bench.connect(|link| journal.receive("to", Pass::Early, link, &progress)).unwrap();
+        if !is_old_sender {
+            overwrite(&path, b"two");
+        }
+        fs::set_permissions(&path, Permissions::from_mode(0o604)).unwrap();
+        bench.connect(|link| journal.receive("to", Pass::Last, link, &progress)).unwrap();
+        bench.commit(journal).unwrap();
+        bench.check();
+    }
+}
+
+#[test]
+fn files_of_an_older_sender_are_compared_by_size_and_time() {
+    for mut bench in Bench::both() {
+        bench.is_old_sender = true;
+        let mut blocks = [[1; BLOCK], [0; BLOCK], [2; BLOCK]].concat();
+        write(&bench.from.join("file"), &blocks);
+        bench.update();
+        assert_eq!(bench.update().requested, NOTHING);
+        blocks.push(3);
+        write(&bench.from.join("file"), &blocks);
+        assert_eq!(bench.update().received, 1);
+        bench.check();
+    }
+}
+
+#[test]
+fn a_link_that_becomes_a_folder_is_not_followed() {
+    for bench in Bench::both() {
+        let outside = bench.to.with_file_name("outside");
+        fs::create_dir(&outside).unwrap();
+        write(&outside.join("file"), b"same");
+        symlink(&outside, bench.from.join("a")).unwrap();
+        bench.update();
+        fs::remove_file(bench.from.join("a")).unwrap();
+        fs::create_dir(bench.from.join("a")).unwrap();
+        fs::write(bench.from.join("a/file"), b"same").unwrap();
+        let before = content(&outside);
+        assert_eq!(bench.update().received, 4);
+        assert_eq!(fs::read(bench.to.join("a/file")).unwrap(), b"same");
+        assert_eq!(content(&outside), before);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(20))]
+
+    #[test]
+    fn the_index_hides_no_change(rounds in prop::collection::vec(changes(), 1..4), is_direct: bool) {
+        let bench = Bench::new(if is_direct { Way::Direct } else { Way::Journal });
+        for changes in rounds {
+            changes.iter().for_each(|one| change(&bench.from, one));
+            // Only inode and ctime are left to tell files of one size apart.
+            content(&bench.from).keys().for_each(|path| set_time(&bench.from.join(path), OLD).unwrap());
+            bench.update();
+            bench.check();
+        }
+    }
+}
