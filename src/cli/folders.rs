@@ -1,10 +1,13 @@
 //! Copies folders of this machine to new volumes, for a cluster that is elsewhere. A volume that exists is data of the
 //! cluster, and is never overwritten.
 
-use std::fs::{self, Metadata};
+use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::llistxattr;
+use rustix::io::Errno;
 
 use super::errors::CliError;
 use super::wanted::Wanted;
@@ -16,6 +19,10 @@ use crate::translate::Folder;
 
 /// Maximum size of a folder in bytes. For more, `up` on a host uses the folder in place.
 const BYTES_MAX: u64 = 10_000_000_000;
+/// Maximum size of the names of a file's extended attributes in bytes.
+const NAMES_MAX: usize = 64 * 1024;
+/// The label that Docker sets itself.
+const SELINUX: &[u8] = b"security.selinux";
 
 /// A folder and its volume.
 struct Found<'w> {
@@ -24,14 +31,17 @@ struct Found<'w> {
     volume: String,
     /// Whether the cluster has the volume.
     exists: bool,
-    about: Size,
+    about: Content,
 }
 
 /// Content of a folder.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Size {
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct Content {
     files: usize,
+    /// Size without holes.
     bytes: u64,
+    /// Number of files and folders with extended attributes or ACLs, and the first of them.
+    attributed: Option<(usize, PathBuf)>,
 }
 
 impl Found<'_> {
@@ -42,7 +52,7 @@ impl Found<'_> {
     /// Returns what happens with the folder, unless it is empty.
     fn advice(&self) -> Option<Advice> {
         let Self { folder: Folder { path, .. }, volume, exists, about } = self;
-        let Size { files, bytes } = about;
+        let Content { files, bytes, attributed: _ } = about;
         let (message, hint) = match exists {
             true => {
                 let message = format!(
@@ -57,6 +67,18 @@ impl Found<'_> {
         };
         (*files > 0).then_some(Advice { message, hint })
     }
+
+    /// Returns what the copy loses, if anything.
+    fn warning(&self) -> Option<Advice> {
+        let (n, first) = self.about.attributed.as_ref().filter(|_| self.is_copied())?;
+        let more = if *n > 1 { format!(" and {} more", n - 1) } else { String::new() };
+        let message = format!(
+            "the extended attributes and ACLs of `{}`{more} are not copied",
+            first.display()
+        );
+        let hint = "set them again in the volume if the service needs them".to_owned();
+        Some(Advice { message, hint: Some(hint) })
+    }
 }
 
 /// Returns what `up` does with the folders that services write to.
@@ -69,7 +91,8 @@ pub(super) async fn notes(
     revision: &SealedRevision,
     client: &Client,
 ) -> Result<Vec<Advice>, CliError> {
-    Ok(find(wanted, revision, client).await?.iter().filter_map(Found::advice).collect())
+    let found = find(wanted, revision, client).await?;
+    Ok(found.iter().flat_map(|one| [one.advice(), one.warning()]).flatten().collect())
 }
 
 /// Copies the folders whose volumes do not exist yet to the hosts where their services will run.
@@ -84,9 +107,13 @@ pub(super) async fn send(
     context: &Context,
 ) -> Result<(), CliError> {
     let found = find(wanted, revision, client).await?;
-    for Advice { message, hint } in found.iter().filter_map(Found::advice) {
-        let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-        context.printer.say(&format!("{message}{hint}"));
+    let line = |Advice { message, hint }| match hint {
+        Some(hint) => format!("{message}; {hint}"),
+        None => message,
+    };
+    for one in &found {
+        one.advice().into_iter().for_each(|advice| context.printer.say(&line(advice)));
+        one.warning().into_iter().for_each(|warning| context.printer.warn(&line(warning)));
     }
     let new: Vec<&Found<'_>> = found.iter().filter(|one| one.is_copied()).collect();
     if new.is_empty() {
@@ -150,7 +177,7 @@ async fn find<'w>(
         let is_whole = is_there(&volume) && !is_there(&format!("{volume}.incoming"));
         let exists = is_whole || is_used.into_iter().any(|spec| spec.name == volume);
         let path = PathBuf::from(&folder.path);
-        let measured = tokio::task::spawn_blocking(move || size(&path)).await;
+        let measured = tokio::task::spawn_blocking(move || survey(&path)).await;
         let about =
             measured.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))?;
         let one = Found { folder, volume, exists, about };
@@ -162,8 +189,8 @@ async fn find<'w>(
             return Err(CliError::cluster(words)
                 .hint("try again when it is back, or remove it with `muster node rm`"));
         }
-        if one.is_copied() && about.bytes > BYTES_MAX {
-            let (bytes, most) = (show::bytes(about.bytes), show::bytes(BYTES_MAX));
+        if one.is_copied() && one.about.bytes > BYTES_MAX {
+            let (bytes, most) = (show::bytes(one.about.bytes), show::bytes(BYTES_MAX));
             let words = format!("`{}` has {bytes}, but at most {most} are copied", folder.path);
             return Err(CliError::user(words)
                 .hint("copy it to a host, and run `up` there, or use a named volume"));
@@ -174,26 +201,39 @@ async fn find<'w>(
 }
 
 /// Counts the files of a folder. A missing one is empty.
-fn size(folder: &Path) -> Result<Size, CliError> {
-    let (mut size, mut folders) = (Size::default(), vec![folder.to_owned()]);
-    while let Some(folder) = folders.pop() {
-        let failed = |error: io::Error| unreadable(&folder, &error);
-        let entries = match fs::read_dir(&folder) {
+fn survey(folder: &Path) -> Result<Content, CliError> {
+    // With `.`, a link to the folder is followed.
+    let (mut content, mut paths) = (Content::default(), vec![folder.join(".")]);
+    let mut names = vec![0; NAMES_MAX];
+    while let Some(path) = paths.pop() {
+        let shown: PathBuf = path.components().collect();
+        let failed = |error: io::Error| unreadable(&shown, &error);
+        let about = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            entries => entries.map_err(failed)?,
+            about => about.map_err(failed)?,
         };
-        for entry in entries {
-            let entry = entry.map_err(failed)?;
-            let about: Metadata = entry.metadata().map_err(failed)?;
-            if about.is_dir() {
-                folders.push(entry.path());
-                continue;
-            }
-            size.files += 1;
-            size.bytes += about.len();
+        if has_attributes(&path, &mut names).map_err(failed)? {
+            content.attributed.get_or_insert_with(|| (0, shown.clone())).0 += 1;
         }
+        if about.is_dir() {
+            for entry in fs::read_dir(&shown).map_err(failed)? {
+                paths.push(entry.map_err(failed)?.path());
+            }
+            continue;
+        }
+        content.files += 1;
+        content.bytes += about.len().min(about.blocks() * 512);
     }
-    Ok(size)
+    Ok(content)
+}
+
+/// Returns true if a file has extended attributes, which include ACLs. `names` is a buffer.
+fn has_attributes(path: &Path, names: &mut [u8]) -> io::Result<bool> {
+    let length = match llistxattr(path, &mut *names) {
+        Err(Errno::OPNOTSUPP | Errno::NOENT) => 0,
+        length => length?,
+    };
+    Ok(names[..length].split(|byte| *byte == 0).any(|name| !name.is_empty() && name != SELINUX))
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> CliError {
@@ -209,10 +249,22 @@ mod tests {
     fn only_files_count() {
         let folder = tempfile::tempdir().expect("there is room for temporary files");
         let at = |name: &str| folder.path().join(name);
-        assert_eq!(size(&at("missing")), Ok(Size::default()));
+        assert_eq!(survey(&at("missing")), Ok(Content::default()));
         fs::create_dir(at("inner")).expect("the folder is ours");
-        assert_eq!(size(folder.path()), Ok(Size::default()));
+        assert_eq!(survey(folder.path()), Ok(Content::default()));
         fs::write(at("inner/file"), "text").expect("the folder is ours");
-        assert_eq!(size(folder.path()), Ok(Size { files: 1, bytes: 4 }));
+        assert_eq!(survey(folder.path()), Ok(Content { files: 1, bytes: 4, attributed: None }));
+    }
+
+    #[test]
+    fn holes_do_not_count_and_extended_attributes_are_found() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("sparse");
+        fs::File::create(&path).unwrap().set_len(2 * BYTES_MAX).unwrap();
+        for path in [&path, folder.path()] {
+            rustix::fs::setxattr(path, "user.key", b"", rustix::fs::XattrFlags::empty()).unwrap();
+        }
+        let attributed = Some((2, folder.path().to_owned()));
+        assert_eq!(survey(folder.path()), Ok(Content { files: 1, bytes: 0, attributed }));
     }
 }

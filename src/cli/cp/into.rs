@@ -113,7 +113,7 @@ async fn one(
                     (folder.to_owned(), Some(name.to_owned()))
                 }
             };
-            (folder, Some(Packing { from: at.clone(), name, owners: manner.owners }))
+            (folder, Some(Packing { from: at.clone(), name, owners: manner.owners, sparse: false }))
         }
     };
     let (sender, frames) = replicas.write(looked.index, folder).await?;

@@ -19,6 +19,8 @@ pub(super) struct Packing {
     pub(super) name: Option<String>,
     /// Owner of the files: root, or the same ids as here.
     pub(super) owners: Owners,
+    /// Whether files with holes become sparse entries, which agents can extract. They always keep their owner.
+    pub(super) sparse: bool,
 }
 
 /// Writes the archive.
@@ -27,10 +29,11 @@ pub(super) struct Packing {
 ///
 /// If a file cannot be read, or `out` is closed: see [`super::wire::is_gone`].
 pub(super) fn pack<W: Write>(packing: &Packing, out: W) -> Result<(Done, W), CliError> {
-    let Packing { from, name, owners } = packing;
+    let Packing { from, name, owners, sparse } = packing;
     let mut packer = Packer {
         tar: tar::Builder::new(out),
         owners: *owners,
+        sparse: *sparse,
         linked: BTreeMap::new(),
         done: Done::default(),
     };
@@ -66,6 +69,7 @@ pub(super) fn pack_each<W: Write>(
     let mut packer = Packer {
         tar: tar::Builder::new(out),
         owners: Owners::OfTheOtherSide,
+        sparse: false,
         linked: BTreeMap::new(),
         done: Done::default(),
     };
@@ -106,6 +110,7 @@ fn cannot_read(path: &Path, error: &io::Error) -> CliError {
 struct Packer<W: Write> {
     tar: tar::Builder<W>,
     owners: Owners,
+    sparse: bool,
     /// Path in the archive of the first name of files with several hard links.
     linked: BTreeMap<(u64, u64), PathBuf>,
     done: Done,
@@ -152,6 +157,9 @@ impl<W: Write> Packer<W> {
             self.linked.insert(key, path.to_owned());
         }
         let size = found.len();
+        if self.sparse && found.blocks() * 512 < size {
+            return self.add_sparse(full, path, size);
+        }
         header.set_entry_type(tar::EntryType::Regular);
         header.set_size(size);
         // A file that grows in the meantime must not corrupt the archive.
@@ -159,6 +167,17 @@ impl<W: Write> Packer<W> {
         self.tar.append_data(&mut header, path, &mut content)?;
         if content.n_bytes != size {
             return Err(io::Error::other("it was truncated while being copied"));
+        }
+        self.done.bytes += size;
+        Ok(())
+    }
+
+    fn add_sparse(&mut self, full: &Path, path: &Path, size: u64) -> io::Result<()> {
+        let mut file = File::open(full)?;
+        self.tar.append_file(path, &mut file)?;
+        // The library does not check that it read as much as it announced.
+        if file.metadata()?.len() != size {
+            return Err(io::Error::other("its size changed while it was being copied"));
         }
         self.done.bytes += size;
         Ok(())
@@ -180,12 +199,13 @@ impl<R: Read> Read for Counted<R> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{FileExt, symlink};
 
     use super::*;
 
     fn packed(from: &Path, name: Option<&str>, owners: Owners) -> (Done, Vec<u8>) {
-        let packing = Packing { from: from.to_owned(), name: name.map(str::to_owned), owners };
+        let packing =
+            Packing { from: from.to_owned(), name: name.map(str::to_owned), owners, sparse: true };
         pack(&packing, Vec::new()).unwrap()
     }
 
@@ -259,6 +279,38 @@ mod tests {
     }
 
     #[test]
+    fn holes_are_left_out_and_come_back_as_holes() {
+        const SIZE: u64 = 20_000_000_001;
+        let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let name = "n".repeat(200);
+        let places: Vec<u64> = (0..30).map(|n| 5 + n * 600_000_000).collect();
+        for (name, places) in [("empty", &[][..]), (&name, &places)] {
+            let file = File::create(from.path().join(name)).unwrap();
+            file.set_len(SIZE).unwrap();
+            places.iter().for_each(|at| file.write_all_at(b"data", *at).unwrap());
+        }
+        let packing = Packing {
+            from: from.path().to_owned(),
+            name: None,
+            owners: Owners::Kept,
+            sparse: true,
+        };
+        let mut tar = vec![0; 4_000_000];
+        pack(&packing, tar.as_mut_slice()).unwrap();
+        tar::Archive::new(tar.as_slice()).unpack(to.path()).unwrap();
+        for name in ["empty", &name] {
+            let found = fs::metadata(to.path().join(name)).unwrap();
+            assert!(found.len() == SIZE && found.blocks() < 8000, "{found:?}");
+        }
+        let copy = File::open(to.path().join(name)).unwrap();
+        for at in places {
+            let mut found = [1; 6];
+            copy.read_exact_at(&mut found, at - 1).unwrap();
+            assert_eq!(&found, b"\0data\0");
+        }
+    }
+
+    #[test]
     fn owners_are_roots_unless_they_are_kept() {
         let folder = folder();
         let ours = fs::metadata(folder.path()).unwrap();
@@ -285,6 +337,7 @@ mod tests {
             from: folder.path().join("nothing"),
             name: None,
             owners: Owners::OfTheOtherSide,
+            sparse: false,
         };
         let error = pack(&packing, io::sink()).map(|_| ()).unwrap_err();
         assert!(error.to_string().starts_with("cannot read `"), "{error}");

@@ -32,7 +32,8 @@ pub(in crate::cli) async fn fill(
     let words = format!("copying `{}` to `{}`", folder.display(), request.host);
     let bar = bar(context, &words);
     // The same ids as with a bind mount.
-    let packing = Packing { from: folder.to_owned(), name: None, owners: Owners::Kept };
+    let packing =
+        Packing { from: folder.to_owned(), name: None, owners: Owners::Kept, sparse: true };
     let done = from_disk((sender, frames), move |sent| pack(&packing, sent), &bar).await;
     bar.finish_and_clear();
     warn_of_skipped(&done?, context);
