@@ -83,6 +83,7 @@ mod network {
 }
 
 mod volumes {
+    mod copier;
     mod data;
     pub(crate) mod moves;
     mod repositories;
