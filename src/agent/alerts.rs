@@ -5,7 +5,7 @@
 
 mod markup;
 mod message;
-mod problems;
+pub(super) mod problems;
 pub(super) mod rounds;
 mod send;
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::alerts::problems::describe;
 use super::audit::Changed;
 use super::cluster::Cluster;
 use super::handle::Agent;
@@ -11,6 +12,7 @@ use super::rpc::{Answer, Request};
 use crate::api::{ApiError, Asker, Checks, Finding, SilentHost, Verdict};
 use crate::docker::Engine;
 use crate::doctor::{self, Standing, Subject};
+use crate::logic::alerts::standbys::{Overdue, overdue};
 use crate::model::StoredName;
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
@@ -20,7 +22,11 @@ const CHECK: Duration = Duration::from_secs(45);
 impl<E: Engine> Checks for Agent<E> {
     async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
-        self.on_all(&cluster, self.check_here(&cluster), &Request::Check).await
+        let mut all = self.on_all(&cluster, self.check_here(&cluster), &Request::Check).await?;
+        let now = cluster.core.now().wall;
+        let late = cluster.core.look(move |core| overdue(&core.view(), now)).await?;
+        all.extend(late.iter().map(unprotected));
+        Ok(all)
     }
 
     async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError> {
@@ -75,6 +81,14 @@ impl<E: Engine> Agent<E> {
         findings.extend(cluster.failures.all().into_iter().map(undelivered));
         findings
     }
+}
+
+fn unprotected(overdue: &Overdue) -> Finding {
+    let remedy = match overdue.hosts.first() {
+        Some(host) => format!("check the free disk space and the agent's log on `{host}`"),
+        None => "add a host on which its services can run, or remove `x-standby`".to_owned(),
+    };
+    Finding::problem("standby", describe(overdue), remedy)
 }
 
 fn undelivered((name, reason): (StoredName, String)) -> Finding {

@@ -53,6 +53,12 @@ impl CoreHandle {
         let _ = self.commands.send(Command::Event(event)).await;
     }
 
+    /// Sends an event that has to come before all others, while the agent starts.
+    pub(super) fn first_event(&self, event: Event) {
+        // The queue is still empty.
+        let _ = self.commands.try_send(Command::Event(event));
+    }
+
     /// Reads the core's state between two events.
     ///
     /// # Errors

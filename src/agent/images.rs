@@ -6,6 +6,7 @@ pub(super) mod cleanup;
 mod pulled;
 pub(super) mod rate;
 pub(super) mod registry;
+pub(super) mod spares;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -253,10 +254,7 @@ async fn obtain<E: Engine>(
         ))),
         PullPolicy::Always | PullPolicy::Missing => {
             let pulled = engine.pull(reference, login).await;
-            pulled.map_err(|error| Failure {
-                reason: error.sentence(),
-                no_room: error.is_for_want_of_room(),
-            })
+            pulled.map_err(Failure::from)
         }
     };
     match (pulled, here) {
@@ -275,6 +273,7 @@ async fn obtain<E: Engine>(
         (pulled, _) => pulled.map_err(|failure| Failure {
             reason: format!("{}{tried}", failure.reason),
             no_room: no_room || failure.no_room,
+            waits: false,
         }),
     }
 }

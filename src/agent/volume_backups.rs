@@ -1,9 +1,10 @@
 //! Backs up the volumes of all hosts with restic, and restores them. [`crate::logic::volume_backup`] decides what and
 //! when.
 //!
-//! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied,
-//! `saving` backs up the volumes of this host, `restoring` replaces them, `meetings` waits for other hosts, `rounds` follows
-//! the schedule, and `settings` stores the repository with its credentials.
+//! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
+//! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them in
+//! place, `meetings` waits for other hosts, `rounds` follows the schedule, and `settings` stores the repository with its
+//! credentials.
 
 mod copies;
 mod meetings;
@@ -12,6 +13,8 @@ mod restoring;
 pub(super) mod rounds;
 mod saving;
 mod settings;
+pub(super) mod swap;
+mod temporary;
 pub(super) mod together;
 
 use std::collections::BTreeMap;
@@ -24,6 +27,7 @@ use tokio::sync::oneshot;
 
 use self::restic::Restic;
 use self::settings::read;
+pub(in crate::agent) use self::temporary::original_of;
 use super::audit::Changed;
 use super::cluster::Cluster;
 use super::core_handle::stopping;

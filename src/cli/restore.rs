@@ -12,8 +12,8 @@ use crate::model::AppName;
 /// Restore the volumes of an app from a backup
 ///
 /// The files are first restored beside the current ones. The services are stopped only while both are exchanged, and
-/// the command waits until they run with the restored data. Nothing changes if a restore fails. On a new cluster,
-/// restore the app first, with `muster cluster restore` or `muster up`.
+/// the command waits until they run with the restored data. The replaced data is set aside for 7 days. On a new
+/// cluster, restore the app first, with `muster cluster restore` or `muster up`.
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
@@ -80,10 +80,21 @@ pub(super) async fn run(
     if args.dry_run {
         return Ok(Outcome::Done);
     }
-    let replaced = plan.volumes.iter().filter(|one| one.replaces).count();
-    if replaced > 0 {
-        let volumes = show::count(replaced, "volume");
-        context.printer.say(&format!("the current data of {volumes} will be deleted"));
+    let replaced = || plan.volumes.iter().filter(|one| one.replaces);
+    for one in replaced().filter(|one| !one.sets_aside) {
+        context.printer.say(&format!(
+            "the current data of volume `{}` will be deleted, because host `{}` has an older version",
+            one.volume, one.host
+        ));
+    }
+    let n_kept = replaced().filter(|one| one.sets_aside).count();
+    if n_kept > 0 {
+        let volumes = show::count(n_kept, "volume");
+        let words =
+            format!("the current data of {volumes} will be replaced, and set aside for 7 days");
+        context.printer.say(&words);
+    }
+    if replaced().next().is_some() {
         terminal::confirm(args.yes, &context.printer).await?;
     }
     context.if_interrupted("the restore continues; `muster backup ls` shows its progress");
@@ -101,7 +112,8 @@ pub(super) async fn run(
     });
     if let Some(first) = failures.next() {
         failures.for_each(|other| context.printer.warn(&other));
-        return Err(CliError::cluster(first).hint("the volumes of that host are unchanged"));
+        let hint = "remove the cause and try again; a host restores all of its volumes or none";
+        return Err(CliError::cluster(first).hint(hint));
     }
     context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));
     let volumes = restored.volumes.iter().map(|one| (&one.volume, &one.host));

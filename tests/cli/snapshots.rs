@@ -84,7 +84,7 @@ fn data_is_only_replaced_after_a_question() {
     let cluster = cluster();
     assert_eq!(cluster.run("up -d").code, 0);
     let unasked = cluster.run("restore shop");
-    assert!(unasked.code == 1 && unasked.stderr.contains("will be deleted"), "{unasked:?}");
+    assert!(unasked.code == 1 && unasked.stderr.contains("will be replaced"), "{unasked:?}");
     assert_eq!(cluster.run("restore shop --dry-run").code, 0);
     assert_eq!(cluster.agent.state().restored_volumes, []);
     let restored = cluster.run("restore shop -y --at aaaa1111 --volume data --host alpha");

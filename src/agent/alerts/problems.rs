@@ -1,9 +1,11 @@
 //! Detects cluster problems that need attention. Pure.
 
 use crate::agent::git_deploys::view::blocked;
+use crate::agent::standby::age;
 use crate::agent::views;
 use crate::agent::volume_backups;
 use crate::api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
+use crate::logic::alerts::standbys::{Overdue, overdue};
 use crate::logic::core::Core;
 use crate::model::{
     Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, RunState, Stage, WallSeconds,
@@ -34,7 +36,24 @@ pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     if backups.settings.is_some() {
         all.extend(backups.hosts.iter().flat_map(of_backups));
     }
+    // Older versions cannot read alerts of a new kind.
+    all.extend(overdue(&core.view(), wall).iter().map(|one| {
+        alert(AlertKind::BackupFailing, &format!("{}.standby", one.volume), &describe(one))
+    }));
     all
+}
+
+/// Describes standby copies that are overdue.
+pub(in crate::agent) fn describe(Overdue { volume, hosts, age: seconds }: &Overdue) -> String {
+    let on = hosts.join("`, `");
+    match seconds {
+        _ if hosts.is_empty() => format!("no host can keep a standby copy of volume `{volume}`"),
+        None => format!("volume `{volume}` has no standby copy on `{on}`"),
+        Some(seconds) => {
+            let age = age(*seconds);
+            format!("the standby copy of volume `{volume}` on `{on}` was last updated {age} ago")
+        }
+    }
 }
 
 /// Returns certificate problems.

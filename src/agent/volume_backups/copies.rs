@@ -1,10 +1,11 @@
-//! Copies volumes to temporary ones on the same host, and exchanges the content of two volumes. Services stay away from
-//! them for the shortest possible time, and start again whatever happens.
+//! Copies volumes to temporary ones on the same host. Services stay away from them for the shortest possible time, and
+//! start again whatever happens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::net::Shutdown;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
@@ -12,60 +13,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
-use muster_sync::{Pass, Progress};
-use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
+use muster_sync::{Pass, Progress, below, path_of};
+use rustix::fs::syncfs;
 
-use super::restic::APP;
+use super::temporary::Temporary;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::volumes::{STOP, await_others, saved};
-use crate::docker::{CreateVolume, Engine};
+use crate::agent::volumes::{STOP, await_others};
+use crate::docker::Engine;
 use crate::doctor::space_of;
 use crate::logic::core::{Event, Freeze};
 use crate::logic::volume_backup::Source;
 use crate::logic::volume_backup::together::Step;
-use crate::model::{Container, ReplicaId, VolumeSpec, WallSeconds};
+use crate::model::{ReplicaId, WallSeconds};
 
-/// Key of temporary volumes. No Compose file can have it.
-const TEMPORARY: &str = "muster:temporary";
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
 const SMALL: u64 = 64_000_000;
 /// Maximum number of passes while services run.
 const ROUNDS: usize = 4;
-
-/// Removes what an agent left behind that died during a backup or restore. `started` is the start of this agent.
-pub(super) async fn remove_leftovers<E: Engine>(
-    engine: &E,
-    started: WallSeconds,
-) -> Result<(), String> {
-    let containers = engine.containers().await.map_err(|error| error.sentence())?;
-    let is_old = |one: &&Container| one.replica.app.as_str() == APP && one.generation.0 < started.0;
-    for container in containers.iter().filter(is_old) {
-        engine.remove(&container.id).await.map_err(|error| error.sentence())?;
-    }
-    let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
-    for volume in volumes.iter().filter(|one| one.key == TEMPORARY) {
-        engine.remove_volume(&volume.name).await.map_err(|error| error.sentence())?;
-    }
-    Ok(())
-}
-
-/// Creates an empty temporary volume for the volume `name`. Returns its folder.
-pub(super) async fn temporary<E: Engine>(engine: &E, name: &str) -> Result<PathBuf, String> {
-    let name = saved(name);
-    let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
-    let volume = CreateVolume { app: APP.to_owned(), key: TEMPORARY.to_owned(), spec };
-    engine.remove_volume(&name).await.map_err(|error| error.sentence())?;
-    engine.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
-    folder(engine, &name).await
-}
-
-/// Removes the temporary volume for the volume `name`. If this fails, the next start of the agent tries again.
-pub(super) async fn remove_temporary<E: Engine>(engine: &E, name: &str) {
-    if let Err(error) = engine.remove_volume(&saved(name)).await {
-        tracing::warn!(volume = name, %error, "cannot remove the temporary copy of a volume");
-    }
-}
+/// Unit of `st_blocks` in bytes.
+const BLOCK: u64 = 512;
 
 /// Returns the folder of a volume whose files are always there.
 pub(super) async fn folder<E: Engine>(engine: &E, name: &str) -> Result<PathBuf, String> {
@@ -81,7 +48,7 @@ pub(super) async fn folder<E: Engine>(engine: &E, name: &str) -> Result<PathBuf,
 
 impl<E: Engine> Cluster<E> {
     /// Does something while services stay away from volumes.
-    pub(super) async fn while_frozen<T>(
+    pub(in crate::agent) async fn while_frozen<T>(
         &self,
         volumes: BTreeMap<String, Freeze>,
         work: impl Future<Output = Result<T, String>>,
@@ -93,20 +60,22 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Copies volumes to temporary ones. The services that write to them are stopped while the last changes are copied,
-    /// `members` at the same time as on other hosts. Returns the time of the copy.
+    /// `members` at the same time as on other hosts. Returns the time of the copy, and a temporary volume for each source.
     pub(super) async fn copy_volumes(
         &self,
         agent: &Agent<E>,
         sources: &[&Source],
         members: &BTreeSet<ReplicaId>,
-    ) -> Result<WallSeconds, String> {
+    ) -> Result<(WallSeconds, Vec<Temporary>), String> {
         let engine = &*self.engine;
-        let mut folders = Vec::new();
+        let (mut folders, mut copies) = (Vec::new(), Vec::new());
         for source in sources {
             let from = folder(engine, &source.name).await?;
-            folders.push((from, temporary(engine, &source.name).await?));
+            let to = Temporary::create(engine, &source.name).await?;
+            folders.push((from, to.folder.clone()));
+            copies.push(to);
         }
-        self.check_room(sources, &folders).await?;
+        check_room(folders.clone()).await?;
         let names: Vec<String> = sources.iter().map(|one| format!("`{}`", one.name)).collect();
         let names = names.join(", ");
         self.tell_backup(Some(format!("copying {names}"))).await;
@@ -134,33 +103,54 @@ impl<E: Engine> Cluster<E> {
                     return Err(format!("container `{user}` was started during the copy"));
                 }
             }
-            Ok(now)
+            Ok((now, copies))
         };
         self.while_frozen(frozen.collect(), copy).await
     }
+}
 
-    /// Checks that the copies fit on the disk.
-    async fn check_room(
-        &self,
-        sources: &[&Source],
-        folders: &[(PathBuf, PathBuf)],
-    ) -> Result<(), String> {
-        let names: BTreeSet<&str> = sources.iter().map(|one| one.name.as_str()).collect();
-        let all = self.engine.local_volumes(true).await.map_err(|error| error.sentence())?;
-        let sizes = all.iter().filter(|one| names.contains(one.name.as_str()));
-        let needed: u64 = sizes.filter_map(|one| one.size).sum();
-        let Some((_, to)) = folders.first().cloned() else { return Ok(()) };
-        let space = tokio::task::spawn_blocking(move || space_of(&to)).await.ok().flatten();
-        match space.map(|space| space.free) {
-            Some(free) if free < needed => Err(format!(
-                "a copy needs {} MB, but only {} MB are free; free some space, or set `x-backup: \
-                 {{stop: false}}` to back it up while it is in use",
-                needed / 1_000_000,
-                free / 1_000_000
-            )),
-            Some(_) | None => Ok(()),
+/// Checks that the copies fit on the disk.
+async fn check_room(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
+    let measure = move || {
+        let needed: u64 = folders.iter().map(|(from, _)| allocated(from)).sum();
+        Ok((needed, folders.first().and_then(|(_, to)| space_of(to))))
+    };
+    let (needed, space) = blocking(measure).await.map_err(|error| error.to_string())?;
+    match space.map(|space| space.free) {
+        Some(free) if free < needed => Err(format!(
+            "a copy needs {} MB, but only {} MB are free; free some space, or set `x-backup: \
+             {{stop: false}}` to back it up while it is in use",
+            needed / 1_000_000,
+            free / 1_000_000
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Estimates the bytes that the files in a folder occupy. Docker's sizes would include holes. Skips what it cannot read,
+/// which the copy reports.
+fn allocated(root: &Path) -> u64 {
+    // Through open folders, because a path may be too long, and a container may replace a part of it with a link.
+    let list = |folder: io::Result<File>| {
+        let folder = folder.ok()?;
+        Some((std::fs::read_dir(path_of(&folder)).ok()?, folder))
+    };
+    let (mut open, mut total) = (Vec::from_iter(list(File::open(root))), 0);
+    while let Some((entries, folder)) = open.last_mut() {
+        let Some(Ok(entry)) = entries.next() else {
+            open.pop();
+            continue;
+        };
+        let Ok(found) = entry.metadata() else { continue };
+        // Each hard link to a file counts for a share of it.
+        let n_links = if found.is_dir() { 1 } else { found.nlink().max(1) };
+        total += found.blocks() * BLOCK / n_links;
+        if found.is_dir() {
+            let inner = list(below(folder, entry.file_name().as_ref()));
+            open.extend(inner);
         }
     }
+    total
 }
 
 /// Updates all copies. Returns the number of copied bytes.
@@ -188,62 +178,38 @@ async fn copy(from: PathBuf, to: PathBuf, pass: Pass) -> io::Result<u64> {
     let progress = Arc::new(Progress::default());
     let copied = Arc::clone(&progress);
     let work = move || muster_sync::copy(&from, &to, pass, &copied, link);
-    let result = tokio::task::spawn_blocking(work).await;
-    result.unwrap_or_else(|error| Err(io::Error::other(error)))?;
+    blocking(work).await?;
     Ok(progress.received.load(Ordering::Relaxed))
 }
 
 /// Writes restored files to the disk.
 pub(super) async fn flush(folder: PathBuf) -> Result<(), String> {
     let flush = move || Ok(syncfs(File::open(&folder)?)?);
-    let result = tokio::task::spawn_blocking(flush).await;
-    let result: io::Result<()> = result.unwrap_or_else(|error| Err(io::Error::other(error)));
-    result.map_err(|error| format!("cannot write to the disk: {error}"))
+    blocking(flush).await.map_err(|error| format!("cannot write to the disk: {error}"))
 }
 
-/// Exchanges the content of pairs of volumes. If one fails, none is exchanged.
-pub(super) async fn exchange(pairs: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
-    let work = move || -> io::Result<()> {
-        for (index, (one, other)) in pairs.iter().enumerate() {
-            if let Err(error) = exchange_one(one, other) {
-                for (one, other) in &pairs[..index] {
-                    exchange_one(one, other)?;
-                }
-                return Err(error);
-            }
-        }
-        Ok(())
-    };
-    let result = tokio::task::spawn_blocking(work).await;
-    let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
-    result
-        .map_err(|error| format!("the file system of the volumes cannot exchange folders: {error}"))
-}
-
-fn exchange_one(one: &Path, other: &Path) -> io::Result<()> {
-    renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?;
-    // The names must be on disk before a container writes to the volume.
-    let folders = [one.parent(), other.parent()].into_iter().flatten();
-    folders.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())
+/// Accesses the disk in a thread of its own.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn volumes_are_exchanged_together_or_not_at_all() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
-        for name in ["a", "b", "c", "d"] {
-            std::fs::create_dir(path(name)).unwrap();
-            std::fs::write(path(name).join("name"), name).unwrap();
-        }
-        let name = |folder: &str| std::fs::read_to_string(path(folder).join("name")).unwrap();
-        exchange(vec![(path("a"), path("b")), (path("c"), path("d"))]).await.unwrap();
-        assert_eq!(["a", "b", "c", "d"].map(name), ["b", "a", "d", "c"]);
-        exchange(vec![(path("a"), path("b")), (path("c"), path("none"))]).await.unwrap_err();
-        assert_eq!(["a", "b", "c", "d"].map(name), ["b", "a", "d", "c"]);
+    #[test]
+    fn holes_and_links_need_no_room() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        std::fs::create_dir(path("inner")).unwrap();
+        let data: Vec<u8> = std::iter::repeat_with(rand::random).take(1 << 20).collect();
+        std::fs::write(path("inner/data"), data).unwrap();
+        std::fs::hard_link(path("inner/data"), path("inner/same")).unwrap();
+        std::os::unix::fs::symlink(path("inner"), path("link")).unwrap();
+        File::create(path("sparse")).unwrap().set_len(200 << 30).unwrap();
+        assert_eq!(allocated(root.path()) >> 20, 1);
     }
 
     #[tokio::test]

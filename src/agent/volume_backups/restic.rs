@@ -3,6 +3,7 @@
 
 mod errors;
 mod files;
+mod locks;
 mod output;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 pub(super) use self::errors::ResticError;
 use self::files::{NEW_SERVER_KEYS, VARIABLES, files};
+use self::locks::Locks;
 pub(super) use self::output::Saved;
 use self::output::{Ended, Output, Summary};
 use super::settings::{missing, read};
@@ -160,16 +162,33 @@ impl<'r, E: Engine> Restic<'r, E> {
         call.read_only = true;
         call.doing = Some(format!("uploading volume `{name}`"));
         let ended = self.run_to_end(&call).await?;
+        let saved = Summary::of(&ended.output).ok_or_else(|| ended.error())?;
         // Files can disappear from a volume that is in use. The snapshot has all others.
-        if ended.code != 0 && !(ended.is_incomplete() && copied.is_none()) {
-            return Err(ended.error());
+        if ended.code == 0 || ended.only_lacks_removed_files() && copied.is_none() {
+            return Ok(saved);
         }
-        Summary::of(&ended.output).ok_or_else(|| ended.error())
+        // A restore would choose the incomplete snapshot, and it would displace a complete one.
+        let mut forget = Call::new(&["forget", &saved.id]);
+        forget.doing = Some(format!("removing the incomplete backup of volume `{name}`"));
+        let reason = ended.error().to_string();
+        Err(ResticError::Incomplete(match self.run(&forget).await {
+            Ok(_) => reason,
+            Err(error) => {
+                format!("{reason}; cannot remove the incomplete snapshot `{}`: {error}", saved.id)
+            }
+        }))
     }
 
-    /// Restores a snapshot into an empty Docker volume, and compares the result with the repository.
-    pub(super) async fn restore(&self, snapshot: &Snapshot, to: &str) -> Result<(), ResticError> {
-        let mut call = Call::new(&["restore", &snapshot.id, "--target", RESTORED, "--verify"]);
+    /// Restores a snapshot into an empty Docker volume. restic checks the hash of all data that it downloads. With
+    /// `verify`, it also reads the files back, which takes as long for holes as for data.
+    pub(super) async fn restore(
+        &self,
+        snapshot: &Snapshot,
+        to: &str,
+        verify: bool,
+    ) -> Result<(), ResticError> {
+        let mut call = Call::new(&["restore", &snapshot.id, "--target", RESTORED, "--sparse"]);
+        call.arguments.extend(verify.then(|| "--verify".to_owned()));
         call.volume = Some((to.to_owned(), format!("{RESTORED}{}", snapshot.path)));
         call.doing = Some(format!("restoring volume `{}`", snapshot.volume));
         self.run(&call).await.map(|_| ())
@@ -219,6 +238,7 @@ impl<'r, E: Engine> Restic<'r, E> {
     async fn run_to_end(&self, call: &Call) -> Result<Ended, ResticError> {
         self.fetch_image().await?;
         let deadline = Instant::now() + LOCK_MAX;
+        let mut locks = Locks::default();
         loop {
             let ended = self.run_once(call).await?;
             if !ended.is_locked() || Instant::now() > deadline {
@@ -228,8 +248,11 @@ impl<'r, E: Engine> Restic<'r, E> {
                 let doing = "waiting for the locked repository".to_owned();
                 self.cluster.tell_backup(Some(doing)).await;
             }
-            // Removes only locks that their owner has not renewed for half an hour.
-            self.run_once(&Call::new(&["unlock"])).await?;
+            let listed = self.run_once(&Call::new(&["list", "locks", "--no-lock"])).await?;
+            if listed.code == 0 && locks.are_abandoned(&listed.output, Instant::now()) {
+                // Of these, it removes only those that are at least half an hour old.
+                self.run_once(&Call::new(&["unlock"])).await?;
+            }
             sleep(LOCK_PAUSE).await;
         }
     }
@@ -310,6 +333,8 @@ impl<'r, E: Engine> Restic<'r, E> {
         let script = format!(". {VARIABLES} && exec restic \"$@\"");
         let spec = ContainerSpec {
             image: settings.image.clone(),
+            // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees none.
+            hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
             entrypoint: Some(words(&["/bin/sh", "-c", &script, "restic"])),
             command: Some(call.arguments.clone()),
             environment: BTreeMap::from([

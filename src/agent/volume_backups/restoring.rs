@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::copies::{exchange, flush, folder, remove_temporary, temporary};
+use super::copies::{flush, folder};
 use super::restic::Restic;
+use super::temporary::Temporary;
 use crate::agent::ask::ASK;
 use crate::agent::clock::wall_millis;
 use crate::agent::cluster::Cluster;
@@ -12,13 +13,14 @@ use crate::agent::core_handle::stopping;
 use crate::agent::handle::Agent;
 use crate::agent::jobs::running;
 use crate::agent::rpc::{Answer, Request, RestoreHere};
-use crate::agent::volumes::{STOP, await_release, saved};
+use crate::agent::volumes::{STOP, await_release};
 use crate::api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use crate::docker::{CreateVolume, Engine};
 use crate::logic::Delta;
 use crate::logic::core::{Core, Freeze};
-use crate::logic::volume_backup::restore::{Wish, choose, sample, spec_here};
+use crate::logic::volume_backup::restore::{Wish, choose, is_moving, sample, spec_here};
 use crate::logic::volume_backup::together::Step;
+use crate::logic::volumes::handover::handover;
 use crate::model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
 
 /// Name of the temporary volume for test restores, without its suffix.
@@ -104,17 +106,14 @@ impl<E: Engine> Agent<E> {
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")
         })?;
         let restic = Restic::new(self, cluster).await?;
-        let asked = order.clone();
-        let look = move |core: &Core| volumes_of(core, &asked);
-        let volumes = cluster.core.look(look).await??;
+        self.recover(cluster).await.map_err(ApiError::cluster)?;
+        cluster.observer.look().await;
+        let volumes = cluster.volumes_of(order).await?;
         let turns = volumes.iter().map(|(volume, _)| cluster.mover.turn(&volume.spec.name));
         let turns = turns.collect::<Result<Vec<_>, _>>();
         let _turns = turns.map_err(|failure| ApiError::cluster(failure.reason))?;
         let result = self.replace_volumes(cluster, &restic, &volumes, order).await;
-        for (volume, _) in &volumes {
-            // It has the previous content, or an incomplete copy.
-            remove_temporary(&*self.engine, &volume.spec.name).await;
-        }
+        self.clean_up().await;
         cluster.tell_backup(None).await;
         cluster.observer.look().await;
         result.map_err(ApiError::cluster)
@@ -141,12 +140,9 @@ impl<E: Engine> Agent<E> {
         if let Some(snapshot) = &restored {
             let turn = cluster.mover.turn(SAMPLE);
             let _turn = turn.map_err(|failure| ApiError::cluster(failure.reason))?;
-            let created = temporary(&*self.engine, SAMPLE).await;
-            let result = match created {
-                Ok(_) => restic.restore(snapshot, &saved(SAMPLE)).await.map_err(ApiError::from),
-                Err(reason) => Err(ApiError::cluster(reason)),
-            };
-            remove_temporary(&*self.engine, SAMPLE).await;
+            let test = Temporary::create(&*self.engine, SAMPLE).await.map_err(ApiError::cluster)?;
+            let result = restic.restore(snapshot, &test.name, true).await;
+            test.remove(&*self.engine).await;
             result?;
         }
         Ok(BackupsChecked { snapshots: snapshots.len(), restored })
@@ -160,32 +156,43 @@ impl<E: Engine> Agent<E> {
         order: &RestoreHere,
     ) -> Result<(), String> {
         let (engine, together) = (&*self.engine, order.together.as_ref());
-        let mut pairs = Vec::new();
+        let mut restored = Vec::new();
         for (volume, snapshot) in volumes {
             let name = &volume.spec.name;
             if !volume.spec.external {
                 engine.ensure_volume(volume).await.map_err(|error| error.sentence())?;
             }
-            let current = folder(engine, name).await;
-            let current = current.map_err(|reason| format!("volume `{name}`: {reason}"))?;
-            let new = temporary(engine, name).await?;
-            restic.restore(snapshot, &saved(name)).await.map_err(|error| error.to_string())?;
-            flush(new.clone()).await?;
-            pairs.push((new, current));
+            folder(engine, name).await.map_err(|reason| format!("volume `{name}`: {reason}"))?;
+            let new = Temporary::create(engine, name).await?;
+            restic.restore(snapshot, &new.name, false).await.map_err(|error| error.to_string())?;
+            flush(new.folder.clone()).await?;
+            restored.push((name, new));
         }
         if together.is_some() {
             cluster.tell_backup(Some("waiting for other hosts to restore files".to_owned())).await;
         }
+        // A move may have begun during the download.
+        let check = async || cluster.volumes_of(order).await.map_err(|error| error.message);
+        check().await?;
         self.complete(cluster, together, Step::Ready).await?;
         let names = volumes.iter().map(|(volume, _)| &volume.spec.name);
-        let frozen = names.clone().map(|name| (name.clone(), Freeze::Everyone)).collect();
-        let replace = async {
-            for name in names {
+        let frozen = names.map(|name| (name.clone(), Freeze::Everyone)).collect();
+        let released = async || {
+            for (name, _) in &restored {
                 let wait = await_release(engine, name, STOP).await;
                 wait.map_err(|reason| format!("volume `{name}`: {reason}"))?;
             }
+            Ok::<(), String>(())
+        };
+        let replace = async {
+            released().await?;
+            check().await?;
             self.complete(cluster, together, Step::Stopped).await?;
-            exchange(pairs).await?;
+            self.swap(cluster, &restored).await?;
+            // A container that was already starting may have mounted the previous data.
+            released().await?;
+            // The other host may have got the previous data.
+            check().await?;
             // A failure of another host does not undo what has changed here.
             let _ = self.complete(cluster, together, Step::Done).await;
             Ok(())
@@ -194,7 +201,17 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-/// Returns the volumes of an order as this host creates them.
+impl<E: Engine> Cluster<E> {
+    async fn volumes_of(
+        &self,
+        order: &RestoreHere,
+    ) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
+        let order = order.clone();
+        self.core.look(move |core| volumes_of(core, &order)).await?
+    }
+}
+
+/// Returns the volumes of an order as this host creates them. Fails unless all of them are on this host and stay there.
 fn volumes_of(core: &Core, order: &RestoreHere) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
     let revision = running(core.state(), &order.app)?;
     let view = core.view();
@@ -204,6 +221,14 @@ fn volumes_of(core: &Core, order: &RestoreHere) -> Result<Vec<(CreateVolume, Sna
         let spec = spec.ok_or_else(|| {
             ApiError::user(format!("app `{}` has no volume `{name}` any more", order.app))
         })?;
+        // A handover can precede the plan.
+        if plan.is_some_and(|plan| is_moving(&view, (revision, plan), (key, name)))
+            || handover(&view, name, view.me).is_some()
+        {
+            return Err(ApiError::user(format!("volume `{name}` is moving between hosts")).hint(
+                "run `muster volume ls` to see where it is, and try again once it has arrived",
+            ));
+        }
         let (app, key) = (order.app.to_string(), key.clone());
         Ok((CreateVolume { app, key, spec }, snapshot.clone()))
     };
@@ -246,6 +271,7 @@ fn prepare(
             host: name.clone(),
             snapshot: restore.snapshot.clone(),
             replaces: is_external || has(&restore.host),
+            sets_aside: view.hosts.get(&restore.host).is_some_and(|host| host.facts.sets_aside),
             failure: None,
         });
         let new = || RestoreHere {

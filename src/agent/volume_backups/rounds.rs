@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
-use super::copies::remove_leftovers;
 use super::own_report;
-use super::restic::Restic;
+use super::restic::{APP, Restic};
 use super::settings::read;
 use crate::agent::cluster::Cluster;
 use crate::agent::core_handle::stopping;
 use crate::agent::handle::Agent;
 use crate::api::{ApiError, BackUp};
-use crate::docker::Engine;
+use crate::docker::{Engine, EngineError};
 use crate::logic::core::Core;
 use crate::logic::volume_backup::rounds::{cleanup_due, due};
-use crate::model::{HostBackups, WallSeconds};
+use crate::model::{Container, HostBackups, WallSeconds};
 
 /// How often the schedule is checked.
 const LOOK: Duration = Duration::from_secs(5);
@@ -31,7 +30,7 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
         look.tick().await;
         let result = match is_tidy {
             true => agent.follow_schedule(&cluster).await,
-            false => cluster.tidy(started).await,
+            false => agent.tidy(&cluster, started).await,
         };
         match result {
             Ok(()) => is_tidy = true,
@@ -40,19 +39,23 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
     }
 }
 
-impl<E: Engine> Cluster<E> {
-    /// Cleans up after an agent that died during a backup or restore.
-    async fn tidy(&self, started: WallSeconds) -> Result<(), ApiError> {
-        let _turn = self.backing_up.acquire().await.map_err(|_| stopping())?;
-        remove_leftovers(&*self.engine, started).await.map_err(ApiError::cluster)?;
-        if self.core.look(|core| own_report(core).doing.is_some()).await? {
-            self.report_backups(|report| report.doing = None).await?;
+impl<E: Engine> Agent<E> {
+    /// Cleans up after an agent that died during a backup or restore. `started` is the start of this agent.
+    async fn tidy(&self, cluster: &Cluster<E>, started: WallSeconds) -> Result<(), ApiError> {
+        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let failed = |error: EngineError| ApiError::cluster(error.sentence());
+        let is_old =
+            |one: &&Container| one.replica.app.as_str() == APP && one.generation.0 < started.0;
+        for container in self.engine.containers().await.map_err(failed)?.iter().filter(is_old) {
+            self.engine.remove(&container.id).await.map_err(failed)?;
+        }
+        self.recover(cluster).await.map_err(ApiError::cluster)?;
+        if cluster.core.look(|core| own_report(core).doing.is_some()).await? {
+            cluster.report_backups(|report| report.doing = None).await?;
         }
         Ok(())
     }
-}
 
-impl<E: Engine> Agent<E> {
     async fn follow_schedule(&self, cluster: &Cluster<E>) -> Result<(), ApiError> {
         let now = cluster.core.now().wall;
         let look = move |core: &Core| {

@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::copies::remove_temporary;
 use super::restic::{Restic, Saved};
 use crate::agent::cluster::Cluster;
 use crate::agent::core_handle::stopping;
 use crate::agent::executor::why_failed;
 use crate::agent::handle::Agent;
-use crate::agent::volumes::saved;
 use crate::api::{ApiError, BackUp, HostBackedUp, SavedVolume};
 use crate::docker::{Engine, Exec};
 use crate::logic::volume_backup::{Caller, Group, Source, work};
@@ -43,6 +41,7 @@ impl<E: Engine> Agent<E> {
     ) -> Result<HostBackedUp, ApiError> {
         let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
         let restic = Restic::new(self, cluster).await?;
+        self.recover(cluster).await.map_err(ApiError::cluster)?;
         // A container may have started or stopped a moment ago.
         cluster.observer.look().await;
         let apps = request.apps.clone();
@@ -157,7 +156,7 @@ impl<E: Engine> Agent<E> {
         let copy = match begun {
             Ok(()) => {
                 let copy = match copied.is_empty() {
-                    true => Ok(WallSeconds::default()),
+                    true => Ok((WallSeconds::default(), Vec::new())),
                     false => {
                         let copy = cluster.copy_volumes(self, &copied, &group.members).await;
                         self.end_meeting(cluster, &group.members, copy.is_ok()).await;
@@ -178,21 +177,17 @@ impl<E: Engine> Agent<E> {
         // They clean up, so they also run after a failure.
         let ended = cluster.call(&group.callers, |caller| &caller.after, "after").await;
         match copy {
-            Ok(at) => {
-                for source in &copied {
-                    let saved = restic.back_up(source, &saved(&source.name), Some(at)).await;
+            Ok((at, copies)) => {
+                for (source, copy) in copied.iter().zip(copies) {
+                    let saved = restic.back_up(source, &copy.name, Some(at)).await;
                     let saved = saved.map(|saved| (at, saved)).map_err(|error| error.to_string());
                     outcomes.insert(source.name.clone(), saved);
-                    remove_temporary(&*self.engine, &source.name).await;
+                    copy.remove(&*self.engine).await;
                 }
             }
             Err(reason) => {
                 outcomes.extend(all_failed(copied.iter().copied(), &reason));
-                if turns.is_ok() {
-                    for source in &copied {
-                        remove_temporary(&*self.engine, &source.name).await;
-                    }
-                }
+                self.clean_up().await;
             }
         }
         if let Err(reason) = ended {

@@ -149,6 +149,7 @@ impl VolumeBackups for FakeBackend {
             host: HOSTS[0].to_owned(),
             snapshot: snapshot(&id, 1_790_000_000),
             replaces: true,
+            sets_aside: true,
             failure: None,
         };
         Ok(VolumesRestored { volumes: vec![volume], without: ["shop_cache".to_owned()].into() })

@@ -213,7 +213,10 @@ pub struct RestoredVolume {
     pub snapshot: Snapshot,
     /// Whether the host has a volume of this name, whose content is replaced.
     pub replaces: bool,
-    /// Why it failed. Its content is unchanged then.
+    /// Whether the replaced content is set aside. Hosts with older versions delete it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sets_aside: bool,
+    /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }

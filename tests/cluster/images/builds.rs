@@ -8,7 +8,7 @@ use muster::docker::api::DockerApi;
 use muster::docker::contract::{Base, Programs, run_builds};
 use muster::docker::{Answer, BuildEvent, BuildImage, KitOptions, Wanted};
 
-use crate::support::{Cluster, Lab, SOON, wait_for};
+use crate::support::{Cluster, LATER, Lab, SOON, wait_for};
 
 const SHOP: &str = r#"
 services:
@@ -86,6 +86,33 @@ fn up_builds_with_secrets_and_an_ssh_agent() {
     {
         assert!(failed.stderr.contains(words), "{words}: {failed:?}");
     }
+}
+
+const SITE: &str = r#"
+services:
+  site:
+    build: { context: ., dockerfile_inline: "FROM busybox:1\nRUN echo hello >/page" }
+    command: sleep 100000
+    stop_signal: SIGKILL
+    deploy: { placement: { constraints: [node.labels.web == yes] } }
+"#;
+
+#[test]
+fn a_built_image_survives_the_loss_of_its_host() {
+    let cluster = Cluster::bare(2);
+    cluster.start_agent("h1");
+    cluster.start_agent_with("h2", &["--keep-images", "1s"]);
+    cluster.gather(&[]);
+    cluster.load("h1", &["busybox:1"]);
+    let folder = cluster.compose("shop", SITE);
+    cluster.shell("h1", &folder, "MUSTER node label h1 web=yes && MUSTER up").success();
+    let has_image = || !cluster.docker("h2", &["images", "-q", "shop-site"]).is_empty();
+    wait_for("the other host has the image", LATER, has_image);
+    cluster.control(&["kill", "h1"]);
+    // Cleanup runs several times meanwhile.
+    cluster.await_alive("h2", 1);
+    cluster.muster("h2", &["node", "label", "h2", "web=yes"]).success();
+    wait_for("it runs on the other host", LATER, || cluster.containers("h2", "site").len() == 1);
 }
 
 /// Hosts of different platforms need an image each.

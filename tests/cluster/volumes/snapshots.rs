@@ -59,7 +59,7 @@ fn a_new_cluster_gets_the_data_of_a_lost_one() {
     }
     cluster.await_settled("h1", "shop");
     let unasked = cluster.shell("h1", &folder, "MUSTER restore");
-    assert!(unasked.stderr.contains("will be deleted"), "{unasked:?}");
+    assert!(unasked.stderr.contains("set aside for 7 days"), "{unasked:?}");
     run(&cluster, &folder, "MUSTER restore -y");
     cluster.await_settled("h1", "shop");
     let there = sql(&cluster, &folder, "SELECT n FROM log");
@@ -80,6 +80,10 @@ volumes:
   data:
 ";
 
+/// Makes a folder whose path is too long for restic.
+const DEEP: &str = "d=$(printf %0200d 0); p=deep; for n in $(seq 11); do p=$p/$d; done; mkdir -p $p \
+                    && mv deep half && mkdir -p $p && mv half $p";
+
 #[test]
 fn scheduled_backups_run_commands_and_replace_old_ones() {
     let cluster = Cluster::form(1);
@@ -97,10 +101,96 @@ fn scheduled_backups_run_commands_and_replace_old_ones() {
         now.lines().count() == 1 && !first.contains(&now)
     });
     run(&cluster, &folder, "MUSTER backup set \"$PWD/nas\" --no-schedule && MUSTER backup run");
-    in_volume("rm b; touch c");
+    let complete = list();
+    in_volume(&format!("rm b; touch c; {DEEP}"));
+    let failed = cluster.muster("h1", &["backup", "run"]);
+    let words = ["cannot read `/shop_data/deep/000", "file name too long"];
+    assert!(failed.code != 0 && words.iter().all(|it| failed.stderr.contains(it)), "{failed:?}");
+    assert_eq!(list(), complete, "an incomplete snapshot is removed");
     run(&cluster, &folder, "MUSTER restore -y");
     cluster.await_settled("h1", "shop");
     assert_eq!(in_volume("ls"), "b\ndump");
+}
+
+/// Records at each start which data it has.
+const TWO_VOLUMES: &str = "services:
+  store:
+    image: busybox:1
+    command: [sh, -c, 'echo $$(cat /a/v /b/v) >>/a/starts; exec sleep 1000000']
+    stop_signal: SIGKILL
+    volumes: ['db:/a', 'db.backup:/b']
+volumes:
+  db:
+    x-backup: { exclude: /huge }
+  db.backup:
+";
+
+/// Leaves what an agent leaves if it dies between the volumes of a restore, and a temporary volume of an older version.
+const INTERRUPT: &str = r#"set -e
+    cd /var/lib/docker/volumes
+    for name in first second shop_gone.backup; do
+        docker volume create --label muster.app=muster.backup --label muster.key=muster:temporary $name
+        echo third >$name/_data/v
+    done
+    printf '{"at": %s, "volumes": [
+        {"volume": "shop_db", "temporary": "first", "inode": %s},
+        {"volume": "shop_db.backup", "temporary": "second", "inode": %s}
+    ]}' $(($(date +%s) + 1)) $(stat -c %i first/_data second/_data) >/var/lib/muster/restore.json
+    mv first/_data new; mv shop_db/_data first/_data; mv new shop_db/_data"#;
+
+#[test]
+fn backups_and_restores_destroy_no_data_and_no_lock() {
+    let cluster = Cluster::form(1);
+    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let folder = begin(&cluster, TWO_VOLUMES, "--no-schedule");
+    let inside =
+        |line: &str| run(&cluster, &folder, &format!("MUSTER exec -T store sh -c '{line}'"));
+    inside("echo first | tee /a/v >/b/v; truncate -s 8T /a/huge; truncate -s 32M /a/sparse");
+
+    // The user's restic on this host holds a lock until its input ends.
+    let options = "--network host -v $PWD:/shop -e RESTIC_REPOSITORY=/shop/nas -e \
+                   RESTIC_PASSWORD_FILE=/shop/pass";
+    let restic =
+        |line: &str| run(&cluster, &folder, &format!("docker run --rm {options} {RESTIC} {line}"));
+    let hold = format!(
+        "docker run -d --pid host {options} {RESTIC} backup --stdin-from-command -- sh -c 'until [ \
+         -e /shop/end ]; do sleep 0.1; done; echo end'"
+    );
+    run(&cluster, &folder, &hold);
+    let locks = || run(&cluster, &folder, "ls nas/locks | grep -v tmp; true");
+    wait_for("the repository is locked", LATER, || !locks().is_empty());
+    let (held, began) = (locks(), now());
+    cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
+    wait_for("the second attempt to remove old backups", LATER, || {
+        let (since, until) = (began.to_string(), now().to_string());
+        let events = ["events", "--since", &since, "--until", &until, "--filter", "event=die"];
+        cluster.docker("h1", &events).matches("exitCode=11").count() > 1 || locks().is_empty()
+    });
+    assert_eq!(locks(), held);
+    run(&cluster, &folder, "touch end");
+    wait_for("the backup ends", LATER, || !cluster.is_running("h1", "backup"));
+    assert!(restic("key list").contains("muster-restic-"), "it has a host name of its own");
+    assert_eq!(restic("snapshots --json --tag muster").matches(r#""hostname":"h1""#).count(), 2);
+    cluster.await_settled("h1", "shop");
+    assert_eq!(inside("cat /a/v /b/v"), "first\nfirst");
+
+    inside("echo second | tee /a/v >/b/v");
+    run(&cluster, &folder, "MUSTER restore -y");
+    assert_eq!(inside("cat /a/v /b/v; stat -c %s/%b /a/sparse"), "first\nfirst\n33554432/0");
+    let aside = || run(&cluster, &folder, "cat /var/lib/docker/volumes/*.old-*/_data/v");
+    assert_eq!(aside(), "second\nsecond");
+
+    cluster.control(&["stop", "h1", "agent"]);
+    cluster.docker("h1", &["kill", &cluster.containers("h1", "store")[0]]);
+    run(&cluster, &folder, INTERRUPT);
+    cluster.start_agent("h1");
+    let temporary = ["volume", "ls", "-q", "--filter", "label=muster.app=muster.backup"];
+    wait_for("the restore is complete", LATER, || {
+        cluster.docker("h1", &temporary).is_empty() && cluster.containers("h1", "store").len() == 1
+    });
+    wait_for("the service has started", LATER, || !inside("cat /a/starts; true").is_empty());
+    assert_eq!(inside("cat /a/starts"), "third third");
+    assert_eq!(aside(), "second\nfirst\nsecond\nfirst");
 }
 
 const STUBBORN: &str = "services:

@@ -21,6 +21,9 @@ pub(in crate::agent::volume_backups) enum ResticError {
     /// There is no repository at this place.
     #[error("there is no repository at this place")]
     NoRepository,
+    /// It could not read all files of a volume.
+    #[error("{0}")]
+    Incomplete(String),
     /// It reported an error.
     #[error("{}", .cause.message(.reason))]
     Failed {
@@ -160,7 +163,7 @@ impl From<ResticError> for ApiError {
             ResticError::NotRun(reason) if reason.contains("bind source path") => {
                 Self::user(words).hint("create the folder, or mount its file server on every host")
             }
-            ResticError::NotRun(_) => Self::cluster(words),
+            ResticError::NotRun(_) | ResticError::Incomplete(_) => Self::cluster(words),
             ResticError::NoRepository => Self::user(words).hint(
                 "a folder has to be on a file server that every host mounts at the same path; run \
                  `muster backup set` again to create a new repository",

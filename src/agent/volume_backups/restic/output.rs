@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::errors::{ResticError, Trouble, explain, trouble};
 use crate::model::{AppName, Snapshot, WallSeconds};
@@ -12,6 +13,10 @@ use crate::model::{AppName, Snapshot, WallSeconds};
 const OUTPUT_MAX: usize = 64 << 20;
 /// Size of the last error messages to keep in bytes.
 const ERRORS_MAX: usize = 4096;
+/// Maximum size of an error message about a file in bytes. It has the path twice.
+const LINE_MAX: usize = 64 << 10;
+/// Number of characters shown from each end of a long path.
+const PATH_END: usize = 100;
 /// Exit code if some files could not be read.
 const INCOMPLETE: i64 = 3;
 /// Exit code of restic 0.17 and later if the repository is locked.
@@ -24,8 +29,59 @@ pub(super) struct Output {
     lines: String,
     partial: Vec<u8>,
     errors: String,
+    partial_error: Vec<u8>,
+    skipped: Skipped,
     /// Progress according to the last status message.
     pub(super) percent: Option<u32>,
+}
+
+/// Files that a backup has left out.
+#[derive(Debug, Default, Clone)]
+enum Skipped {
+    /// restic has reported none.
+    #[default]
+    None,
+    /// They no longer exist.
+    Removed,
+    /// At least one cannot be read. Describes the first.
+    Unreadable(String),
+}
+
+impl Skipped {
+    /// Takes a line with an error message.
+    fn add(&mut self, line: &[u8]) {
+        if matches!(self, Self::Unreadable(_)) {
+            return;
+        }
+        let Ok(message) = serde_json::from_slice::<Value>(line) else {
+            if line.len() >= LINE_MAX {
+                *self = Self::Unreadable("cannot read a file with a very long path".to_owned());
+            }
+            return;
+        };
+        // The scan only estimates the progress.
+        if message["message_type"] != "error" || message["during"] == "scan" {
+            return;
+        }
+        let error = message["error"]["message"].as_str().unwrap_or("unknown error");
+        *self = match error.rsplit(": ").next().unwrap_or(error) {
+            "no such file or directory" => Self::Removed,
+            reason => {
+                let path = shorten(message["item"].as_str().unwrap_or_default());
+                Self::Unreadable(format!("cannot read `{path}`: {reason}"))
+            }
+        };
+    }
+}
+
+/// Leaves out the middle of a long path.
+fn shorten(path: &str) -> String {
+    let letters: Vec<char> = path.chars().collect();
+    if letters.len() <= 2 * PATH_END {
+        return path.to_owned();
+    }
+    let (start, end) = (&letters[..PATH_END], &letters[letters.len() - PATH_END..]);
+    start.iter().chain(&['…']).chain(end).collect()
 }
 
 /// Messages with `--json`.
@@ -102,6 +158,13 @@ impl Output {
 
     /// Adds error messages, and keeps the last ones.
     pub(super) fn add_errors(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            if *byte == b'\n' {
+                self.skipped.add(&std::mem::take(&mut self.partial_error));
+            } else if self.partial_error.len() < LINE_MAX {
+                self.partial_error.push(*byte);
+            }
+        }
         self.errors.push_str(&String::from_utf8_lossy(bytes));
         let excess = self.errors.len().saturating_sub(ERRORS_MAX);
         let start = (excess..self.errors.len()).find(|at| self.errors.is_char_boundary(*at));
@@ -118,7 +181,7 @@ impl Output {
         if !self.partial.is_empty() {
             self.end_line();
         }
-        Ended { code, output: self.lines, errors: self.errors }
+        Ended { code, output: self.lines, errors: self.errors, skipped: self.skipped }
     }
 }
 
@@ -130,12 +193,13 @@ pub(super) struct Ended {
     /// Standard output without status messages.
     pub(super) output: String,
     errors: String,
+    skipped: Skipped,
 }
 
 impl Ended {
-    /// Returns true if some files could not be read.
-    pub(super) fn is_incomplete(&self) -> bool {
-        self.code == INCOMPLETE
+    /// Returns true if a backup has only left out files that no longer exist.
+    pub(super) fn only_lacks_removed_files(&self) -> bool {
+        self.code == INCOMPLETE && matches!(self.skipped, Skipped::Removed)
     }
 
     /// Returns true if another program has locked the repository.
@@ -145,7 +209,14 @@ impl Ended {
 
     /// Returns the reason for the exit code.
     pub(super) fn error(&self) -> ResticError {
-        explain(self.code, &self.errors)
+        match &self.skipped {
+            Skipped::Unreadable(reason) if self.code == INCOMPLETE => {
+                ResticError::Incomplete(reason.clone())
+            }
+            Skipped::None | Skipped::Removed | Skipped::Unreadable(_) => {
+                explain(self.code, &self.errors)
+            }
+        }
     }
 }
 
@@ -219,6 +290,29 @@ mod tests {
         let mut output = Output::default();
         output.add(format!("{}\n", pieces[0]).as_bytes()).unwrap();
         assert_eq!((output.percent, output.lines.as_str()), (Some(25), ""));
+    }
+
+    #[test]
+    fn only_files_that_no_longer_exist_may_be_left_out() {
+        let error = |path: &str, reason: &str| {
+            let error = serde_json::json!({"message": format!("lstat {path}: {reason}")});
+            let line = serde_json::json!({
+                "message_type": "error", "error": error, "during": "archival", "item": path
+            });
+            format!("{line}\n")
+        };
+        let removed = error("/data/tmp", "no such file or directory").repeat(100);
+        assert!(ended(3, &[], &removed).only_lacks_removed_files());
+        assert!(!ended(3, &[], "unknown\n").only_lacks_removed_files());
+        let long = format!("/data/{}/end", "é".repeat(5000));
+        let shown = format!("/data/{}…{}/end", "é".repeat(94), "é".repeat(96));
+        for (path, shown) in [("/data/photo", "/data/photo"), (&long, &shown)] {
+            let errors = format!("{removed}{}{removed}", error(path, "input/output error"));
+            let ended = ended(3, &[], &errors);
+            assert!(!ended.only_lacks_removed_files());
+            let expected = format!("cannot read `{shown}`: input/output error");
+            assert_eq!(ended.error().to_string(), expected);
+        }
     }
 
     #[test]

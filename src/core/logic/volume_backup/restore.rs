@@ -177,6 +177,38 @@ pub fn spec_here(
     own.chain(revision.volumes.get(key).cloned()).find(|spec| spec.name == name)
 }
 
+/// Returns true while a volume moves to or from this host, or its standby copy is about to take over here. That would
+/// replace restored data, or leave it behind.
+pub fn is_moving(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+    (key, name): (&str, &str),
+) -> bool {
+    if is_on_each(revision, key) {
+        return false;
+    }
+    let is_leaving = plan.pins.get(name).is_some_and(|host| host != view.me);
+    let holders = view
+        .hosts
+        .iter()
+        .filter(|(_, host)| host.liveness != Liveness::Dead && host.facts.volumes.contains(name));
+    let holders: Vec<&HostId> = holders.map(|(host, _)| *host).collect();
+    let is_arriving = !holders.is_empty() && !holders.contains(&view.me);
+    let done = view.state.standbys_of(view.me).and_then(|own| own.done.get(name));
+    let takes_over = plan.takeovers.get(name).is_some_and(|takeover| {
+        takeover.host == *view.me
+            && !takeover.moved
+            && done.is_none_or(|done| *done < takeover.number)
+    });
+    is_leaving || is_arriving || takes_over
+}
+
+/// Returns true if each host has its own volume under a key.
+fn is_on_each(revision: &SealedRevision, key: &str) -> bool {
+    let mut all = revision.all_deployments();
+    all.any(|(_, one)| one.replicas == Replicas::Global && one.volumes().contains(key))
+}
+
 /// Returns the snapshot for a test: the last one of a volume, on each day of another.
 pub fn sample(snapshots: &[Snapshot], now: WallSeconds) -> Option<&Snapshot> {
     let mut last: BTreeMap<(&str, &str), &Snapshot> = BTreeMap::new();
@@ -206,8 +238,7 @@ fn places<'r>(
     key: &'r String,
     spec: &'r VolumeSpec,
 ) -> Vec<Place<'r>> {
-    let mounts = revision.all_deployments().filter(|(_, one)| one.volumes().contains(key.as_str()));
-    let is_on_each = mounts.into_iter().any(|(_, one)| one.replicas == Replicas::Global);
+    let is_on_each = is_on_each(revision, key);
     let place = |name: &str, host: Option<HostId>| Place {
         key,
         spec,

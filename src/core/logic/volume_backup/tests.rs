@@ -1,11 +1,11 @@
 //! Decisions about the volumes of small apps.
 
-use super::restore::{NoRestore, Wish, choose, sample};
+use super::restore::{NoRestore, Wish, choose, is_moving, sample};
 use super::*;
 use crate::logic::testing::{Cluster, app, bind, deployment, host, revision, volume};
 use crate::model::{
-    Constraint, Held, Hold, HostId, Mount, Replicas, RestartPolicy, Revision, ServiceRules,
-    Snapshot, Templates, WallSeconds,
+    Constraint, Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision,
+    ServiceRules, Snapshot, Templates, WallSeconds,
 };
 
 fn with(mounts: &[Mount]) -> Deployment {
@@ -244,6 +244,34 @@ fn data_on_a_dead_host_is_not_restored_elsewhere() {
     cluster.kill(2);
     let refused = restored(&cluster, Wish::default()).unwrap_err();
     assert!(matches!(refused, NoRestore::DeadHost { .. }), "{refused:?}");
+}
+
+#[test]
+fn a_volume_is_not_restored_during_a_move_or_a_takeover() {
+    let mut cluster = Cluster::new(2);
+    cluster.submit(revision(1, &[("db", with(&[volume("data")]))]));
+    let mut plan = cluster.settle();
+    let moves = |cluster: &Cluster, plan: &Plan| {
+        cluster.look(|view| {
+            is_moving(view, (view.state.winner(&app()).unwrap(), plan), ("data", "shop_data"))
+        })
+    };
+    plan.pins.insert("shop_data".to_owned(), host(2));
+    assert!(moves(&cluster, &plan), "it is leaving");
+    plan.pins.insert("shop_data".to_owned(), host(1));
+    assert!(!moves(&cluster, &plan), "it does not exist yet");
+    cluster.change(2, |facts| facts.volumes = ["shop_data".to_owned()].into());
+    assert!(moves(&cluster, &plan), "it has not arrived");
+    cluster.change(1, |facts| facts.volumes = ["shop_data".to_owned()].into());
+    assert!(!moves(&cluster, &plan), "the other host has an old copy");
+    let takeover = serde_json::json!({
+        "number": 1, "host": host(1), "from": host(2), "copied": 0, "at": 0, "sequence": 1
+    });
+    plan.takeovers.insert("shop_data".to_owned(), serde_json::from_value(takeover).unwrap());
+    assert!(moves(&cluster, &plan), "its copy is about to take over");
+    let done = [("shop_data".to_owned(), 1)].into();
+    cluster.stands_by(1, &HostStandbys { done, ..HostStandbys::default() });
+    assert!(!moves(&cluster, &plan));
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! Has another host copy each image that apps need and that is only on this host and in no registry.
+//! [`crate::logic::spare_images`] decides which, when and where.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::MissedTickBehavior;
+
+use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
+use crate::agent::logins::login;
+use crate::agent::rpc::{Answer, Request};
+use crate::api::ApiError;
+use crate::docker::Engine;
+use crate::logic::spare_images::{Schedule, Single, singles};
+use crate::model::PullPolicy;
+
+/// How often this host looks for such images.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Timeout for a copy. A request to a failed host ends sooner, with its connection.
+const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+
+/// Runs until the agent stops.
+pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+    cluster.await_members().await;
+    let mut schedule = Schedule::default();
+    let mut poll = tokio::time::interval(POLL_INTERVAL);
+    poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        poll.tick().await;
+        let Ok(found) = cluster.core.look(|core| singles(&core.view())).await else { return };
+        for single in schedule.due(cluster.core.now().moment, found) {
+            agent.make_spare(&cluster, single).await;
+        }
+    }
+}
+
+impl<E: Engine> Agent<E> {
+    async fn make_spare(&self, cluster: &Cluster<E>, single: Single) {
+        let Single { image, may_be_pulled, hosts } = single;
+        if may_be_pulled {
+            let login = login(&cluster.core, &image).await;
+            // A registry that does not respond would not help after a failure either.
+            if self.lookups.recent(&*self.engine, &image, login.as_ref()).await.is_ok() {
+                return;
+            }
+        }
+        let request = Request::KeepImage(image.clone());
+        for host in hosts {
+            match self.ask(cluster, &host, &request, COPY_TIMEOUT).await {
+                Ok(_) => return tracing::info!(image, %host, "copied an image to a second host"),
+                Err(error) => tracing::warn!(image, %host, %error, "cannot copy an image"),
+            }
+        }
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Copies an image from another host. Cleanup keeps it for as long as a revision needs it.
+    pub(in crate::agent) async fn keep_image(&self, image: &str) -> Answer {
+        if let Err(reason) = self.fetch_image(image, PullPolicy::Never).await {
+            return Answer::Refused(ApiError::cluster(reason));
+        }
+        self.observer.refresh().await;
+        Answer::ImageHere(true)
+    }
+}

@@ -1,0 +1,289 @@
+//! Puts restored files in place: all volumes of this host, or none. A file on disk lists them first, so that the next
+//! agent keeps services away and completes the swap if this one dies. What was replaced is then set aside.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use serde::{Deserialize, Serialize};
+
+use super::copies::blocking;
+use super::temporary::{self, Temporary};
+use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
+use crate::agent::volumes::aside::{Reason, set_folder_aside};
+use crate::docker::Engine;
+use crate::logic::core::{Event, Freeze};
+use crate::model::WallSeconds;
+use crate::swarm::write_private;
+
+/// File in the agent's folder that exists during a swap.
+const FILE: &str = "restore.json";
+/// Pause between attempts while a swap can be neither completed nor undone, or one of its volumes is being copied.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Volumes whose content is being replaced.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Swap {
+    at: WallSeconds,
+    volumes: Vec<Entry>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Entry {
+    volume: String,
+    /// Has the restored files before the swap, and the replaced ones after it.
+    temporary: String,
+    /// Inode of the folder with the restored files, which shows where they are after a crash.
+    inode: u64,
+}
+
+/// The folders of an [`Entry`]. Empty if there is no such volume.
+#[derive(Debug, Clone)]
+struct Pair {
+    volume: PathBuf,
+    temporary: PathBuf,
+    inode: u64,
+}
+
+/// How a swap has ended.
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    /// All volumes have the restored files.
+    Done,
+    /// All volumes have their previous files, for this reason.
+    Undone(String),
+}
+
+/// Returns the event that keeps services away from the volumes of an interrupted restore, if there is one. The core
+/// needs it before it starts any container.
+pub(in crate::agent) fn interrupted(data_dir: &Path) -> Option<Event> {
+    let swap = read(data_dir).inspect_err(|error| tracing::error!(%error, "cannot read {FILE}"));
+    let volumes = swap.ok()??.volumes.into_iter();
+    Some(Event::Frozen(volumes.map(|one| (one.volume, Freeze::Everyone)).collect()))
+}
+
+fn read(data_dir: &Path) -> io::Result<Option<Swap>> {
+    match std::fs::read(data_dir.join(FILE)) {
+        Ok(text) => Ok(serde_json::from_slice(&text)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Callers hold [`Cluster::backing_up`].
+impl<E: Engine> Agent<E> {
+    /// Replaces the content of frozen volumes with that of their temporary ones.
+    ///
+    /// # Errors
+    ///
+    /// If nothing was replaced.
+    pub(super) async fn swap(
+        &self,
+        cluster: &Cluster<E>,
+        restored: &[(&String, Temporary)],
+    ) -> Result<(), String> {
+        if self.current_swap().await?.is_some() {
+            return Err("the data that the last restore replaced is not set aside yet".to_owned());
+        }
+        let mut swap = Swap { at: cluster.core.now().wall, volumes: Vec::new() };
+        for (volume, Temporary { name, folder }) in restored {
+            let found = tokio::fs::metadata(folder).await;
+            let inode = found.map_err(|error| format!("volume `{name}`: {error}"))?.ino();
+            swap.volumes.push(Entry { volume: (*volume).clone(), temporary: name.clone(), inode });
+        }
+        let (file, listed) = (self.config.data_dir.join(FILE), swap.clone());
+        let write = move || {
+            write_private(&file.with_extension("new"), &file, &serde_json::to_vec(&listed)?)
+        };
+        if let Err(error) = blocking(write).await {
+            // It may exist nevertheless.
+            let _ = self.end_swap().await;
+            return Err(format!("cannot write {FILE}: {error}"));
+        }
+        // A standby copy must not get some volumes from before the swap and others from after it.
+        let _pauses = cluster.pauses.turn.acquire().await;
+        match self.settle(cluster, &swap).await {
+            Outcome::Done => Ok(()),
+            Outcome::Undone(reason) => Err(reason),
+        }
+    }
+
+    /// Completes a restore that was interrupted, and cleans up. Must succeed before anything else is frozen.
+    pub(super) async fn recover(&self, cluster: &Cluster<E>) -> Result<(), String> {
+        if let Some(swap) = self.current_swap().await? {
+            let mut turns = Vec::new();
+            for Entry { volume, .. } in &swap.volumes {
+                let turn = cluster.mover.wait_for_turn(volume, RETRY).await;
+                turns.push(turn.map_err(|failure| failure.reason)?);
+            }
+            let outcome = self.settle(cluster, &swap).await;
+            tracing::info!(?outcome, "continued an interrupted restore");
+            cluster.core.event(Event::Frozen(BTreeMap::new())).await;
+        }
+        self.clean_up().await;
+        Ok(())
+    }
+
+    /// Sets aside what a restore has replaced, and removes temporary volumes. After a failure, the next backup or the
+    /// next agent tries again.
+    pub(super) async fn clean_up(&self) {
+        let clean = async {
+            let swap = self.current_swap().await?;
+            let mut kept = BTreeSet::new();
+            if let Some(swap) = &swap
+                && let Err(reason) = self.set_replaced_aside(swap).await
+            {
+                tracing::warn!(reason, "cannot set aside the data that a restore has replaced");
+                kept.extend(swap.volumes.iter().map(|one| one.temporary.as_str()));
+            }
+            temporary::remove_all(&*self.engine, &kept).await
+        };
+        if let Err(reason) = clean.await {
+            tracing::warn!(reason, "cannot remove temporary volumes");
+        }
+    }
+
+    async fn set_replaced_aside(&self, swap: &Swap) -> Result<(), String> {
+        for Entry { volume, temporary, .. } in &swap.volumes {
+            let found = self.engine.volume(temporary).await.map_err(|error| error.sentence())?;
+            let Some(found) = found else { continue };
+            let moved =
+                set_folder_aside(&*self.engine, (volume, found.folder), Reason::Restored, swap.at);
+            moved.await.map_err(|failure| failure.reason)?;
+        }
+        self.end_swap().await
+    }
+
+    /// Completes or undoes a swap. Does not give up, because services must not start with a mix of old and new data.
+    async fn settle(&self, cluster: &Cluster<E>, swap: &Swap) -> Outcome {
+        loop {
+            match self.try_to_settle(swap).await {
+                Ok(outcome) => return outcome,
+                Err(reason) => {
+                    tracing::error!(reason, "cannot complete a restore");
+                    let doing = format!("retrying the last step of a restore: {reason}");
+                    cluster.tell_backup(Some(doing)).await;
+                }
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    async fn try_to_settle(&self, swap: &Swap) -> Result<Outcome, String> {
+        let folder = async |name: &str| {
+            let found = self.engine.volume(name).await.map_err(|error| error.sentence())?;
+            Ok::<_, String>(found.unwrap_or_default().folder)
+        };
+        let mut pairs = Vec::new();
+        for Entry { volume, temporary, inode } in &swap.volumes {
+            let (volume, temporary) = (folder(volume).await?, folder(temporary).await?);
+            pairs.push(Pair { volume, temporary, inode: *inode });
+        }
+        let outcome = blocking(move || exchange_all(&pairs)).await;
+        let outcome = outcome.map_err(|error| error.to_string())?;
+        if outcome != Outcome::Done {
+            // Otherwise, the next agent would swap them after all.
+            self.end_swap().await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn current_swap(&self) -> Result<Option<Swap>, String> {
+        let data_dir = self.config.data_dir.clone();
+        let swap = blocking(move || read(&data_dir)).await;
+        swap.map_err(|error| format!("cannot read {FILE}: {error}"))
+    }
+
+    async fn end_swap(&self) -> Result<(), String> {
+        let data_dir = self.config.data_dir.clone();
+        let remove = move || match std::fs::remove_file(data_dir.join(FILE)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Ok(()) | Err(_) => File::open(&data_dir)?.sync_all(),
+        };
+        blocking(remove).await.map_err(|error| format!("cannot remove {FILE}: {error}"))
+    }
+}
+
+/// Exchanges the folders that still have their previous files. If one fails, puts the previous files back in all.
+fn exchange_all(pairs: &[Pair]) -> io::Result<Outcome> {
+    let exchange_where = |restored: fn(&Pair) -> &Path| -> io::Result<()> {
+        for pair in pairs {
+            if inode(restored(pair))? == Some(pair.inode) {
+                renameat_with(CWD, &pair.volume, CWD, &pair.temporary, RenameFlags::EXCHANGE)?;
+            }
+        }
+        Ok(())
+    };
+    let outcome = match exchange_where(|pair| &pair.temporary) {
+        Ok(()) => Outcome::Done,
+        Err(error) => {
+            exchange_where(|pair| &pair.volume)?;
+            Outcome::Undone(format!("cannot exchange the folders of the volumes: {error}"))
+        }
+    };
+    // The names must be on disk before a container writes to a volume.
+    let folders = pairs.iter().flat_map(|pair| [pair.volume.parent(), pair.temporary.parent()]);
+    folders.flatten().try_for_each(|folder| File::open(folder)?.sync_all())?;
+    Ok(outcome)
+}
+
+fn inode(folder: &Path) -> io::Result<Option<u64>> {
+    match std::fs::metadata(folder) {
+        Ok(found) => Ok(Some(found.ino())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns two volumes with old data, and their temporary ones with new data.
+    fn pairs(root: &Path) -> [Pair; 2] {
+        ["a", "b"].map(|name| {
+            let [volume, temporary] = ["old", "new"].map(|data| {
+                let folder = root.join(format!("{name}-{data}"));
+                std::fs::create_dir(&folder).unwrap();
+                std::fs::write(folder.join("data"), data).unwrap();
+                folder
+            });
+            Pair { inode: inode(&temporary).unwrap().unwrap(), volume, temporary }
+        })
+    }
+
+    fn data(folder: &Path) -> String {
+        std::fs::read_to_string(folder.join("data")).unwrap()
+    }
+
+    #[test]
+    fn a_swap_is_completed_wherever_it_was_interrupted() {
+        for n_done in 0..=2 {
+            let root = tempfile::tempdir().unwrap();
+            let pairs = pairs(root.path());
+            exchange_all(&pairs[..n_done]).unwrap();
+            assert_eq!(exchange_all(&pairs).unwrap(), Outcome::Done);
+            for pair in &pairs {
+                assert_eq!([data(&pair.volume), data(&pair.temporary)], ["new", "old"]);
+            }
+            // The first one was set aside.
+            std::fs::remove_dir_all(&pairs[0].temporary).unwrap();
+            assert_eq!(exchange_all(&pairs).unwrap(), Outcome::Done);
+            assert_eq!(pairs.map(|pair| data(&pair.volume)), ["new", "new"]);
+        }
+    }
+
+    #[test]
+    fn a_swap_that_cannot_be_completed_is_undone() {
+        let root = tempfile::tempdir().unwrap();
+        let mut pairs = pairs(root.path());
+        pairs[1].volume = PathBuf::new();
+        assert!(matches!(exchange_all(&pairs).unwrap(), Outcome::Undone(_)));
+        assert_eq!(data(&pairs[0].volume), "old");
+    }
+}

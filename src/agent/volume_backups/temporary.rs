@@ -1,0 +1,87 @@
+//! Temporary volumes of backups and restores. Each has a new random name, so it cannot be one that a user has or will
+//! declare, and only its label says that it may be removed.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use super::copies::folder;
+use super::restic::APP;
+use crate::docker::{CreateVolume, Engine};
+use crate::model::VolumeSpec;
+
+/// Key in the labels of temporary volumes, including those of older versions. No Compose file can have it.
+const KEY: &str = "muster:temporary";
+/// Between the name of a volume and the random part in the name of its temporary one.
+const INFIX: &str = ".backup-";
+
+/// A temporary volume.
+#[derive(Debug)]
+pub(super) struct Temporary {
+    /// Its name in Docker.
+    pub(super) name: String,
+    /// Its folder.
+    pub(super) folder: PathBuf,
+}
+
+impl Temporary {
+    /// Creates an empty temporary volume for the volume `original`.
+    pub(super) async fn create<E: Engine>(engine: &E, original: &str) -> Result<Self, String> {
+        let name = format!("{original}{INFIX}{:016x}", rand::random::<u64>());
+        let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
+        let volume = CreateVolume { app: APP.to_owned(), key: KEY.to_owned(), spec };
+        engine.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
+        Ok(Self { folder: folder(engine, &name).await?, name })
+    }
+
+    /// Removes it.
+    pub(super) async fn remove<E: Engine>(self, engine: &E) {
+        remove(engine, &self.name).await;
+    }
+}
+
+/// Returns the volume that a temporary one belongs to, judging by its name. Never a reason to remove a volume.
+pub(in crate::agent) fn original_of(name: &str) -> Option<&str> {
+    name.rsplit_once(INFIX).map(|(original, _)| original)
+}
+
+/// Removes all temporary volumes except those in `kept`. No backup or restore may be running.
+pub(super) async fn remove_all<E: Engine>(engine: &E, kept: &BTreeSet<&str>) -> Result<(), String> {
+    let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
+    for volume in volumes.iter().filter(|one| one.key == KEY && !kept.contains(&*one.name)) {
+        remove(engine, &volume.name).await;
+    }
+    Ok(())
+}
+
+/// If this fails, the next backup tries again.
+async fn remove<E: Engine>(engine: &E, name: &str) {
+    if let Err(error) = engine.remove_volume(name).await {
+        tracing::warn!(volume = name, %error, "cannot remove a temporary volume");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::docker::fake::FakeEngine;
+
+    #[tokio::test]
+    async fn only_the_label_makes_a_volume_temporary() {
+        let engine = FakeEngine::default();
+        for (name, app, key) in [
+            ("shop_db.backup", "shop", "db.backup"),
+            ("shop_db.backup-0123456789abcdef", "shop", "db.backup-0123456789abcdef"),
+            ("shop_old.backup", APP, KEY),
+            ("shop_new.backup-0123456789abcdef", APP, KEY),
+            ("kept", APP, KEY),
+        ] {
+            let spec = VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() };
+            let volume = CreateVolume { app: app.to_owned(), key: key.to_owned(), spec };
+            engine.ensure_volume(&volume).await.unwrap();
+        }
+        remove_all(&engine, &["kept"].into()).await.unwrap();
+        let left: Vec<String> =
+            engine.volumes().await.unwrap().into_iter().map(|one| one.name).collect();
+        assert_eq!(left, ["kept", "shop_db.backup", "shop_db.backup-0123456789abcdef"]);
+    }
+}

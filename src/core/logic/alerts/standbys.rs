@@ -1,0 +1,140 @@
+//! Finds volumes whose standby copies are too old or missing. Judges only by their age, whatever the cause.
+
+use std::cmp::Reverse;
+
+use crate::logic::standby::{Group, groups, keepers};
+use crate::logic::view::ClusterView;
+use crate::model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
+
+/// A copy may be late by this many intervals, within the bounds of [`LATE_MIN`] and [`LATE_MAX`].
+const LATE_INTERVALS: u64 = 5;
+/// Seconds in which a failed update is retried at least once.
+const LATE_MIN: u64 = 60;
+/// Seconds after which even a daily copy is overdue.
+const LATE_MAX: u64 = 600;
+
+/// Volumes with fewer up-to-date standby copies than they should have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Overdue {
+    /// The first of the volumes that are copied together.
+    pub volume: String,
+    /// Names of the hosts that should have an up-to-date copy but do not. Empty if no host can keep one.
+    pub hosts: Vec<String>,
+    /// Age of the newest copy on these hosts in seconds, if they have any.
+    pub age: Option<u64>,
+}
+
+/// Returns the volumes of running apps whose copies are overdue.
+pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
+    let mut all = Vec::new();
+    for (app, plan) in view.plans.iter().filter(|(_, plan)| !plan.pins.is_empty()) {
+        let winner = view.state.winner(app).filter(|winner| winner.intent == Intent::Run);
+        let Some(revision) = winner else { continue };
+        let groups = groups(revision);
+        all.extend(groups.iter().filter_map(|group| of_group(view, (revision, plan), group, now)));
+    }
+    all
+}
+
+fn of_group(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+    group: &Group,
+    now: WallSeconds,
+) -> Option<Overdue> {
+    let from = group.host(&plan.pins)?;
+    // A dead host has an alert of its own, and Docker only creates a volume for its first container.
+    let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead)?;
+    group.volumes.keys().find(|volume| source.facts.volumes.contains(*volume))?;
+    let every = group.rules.every;
+    let late = every.saturating_mul(LATE_INTERVALS).clamp(LATE_MIN, LATE_MAX);
+    let age = |host| group.copy_on(view, host).map(|copy| now.0.saturating_sub(copy.at.0));
+    let is_fresh = |host| age(host).is_some_and(|age| age <= every.saturating_add(late));
+    let mut hosts = keepers(view, (revision, group), from, now);
+    // A host that no longer keeps the copy still has it until its successor does.
+    let n_fresh = view.hosts.keys().filter(|host| **host != from && is_fresh(**host)).count();
+    if n_fresh >= hosts.len().max(1) || now.0.saturating_sub(since(view, plan, group).0) <= late {
+        return None;
+    }
+    hosts.retain(|host| !is_fresh(*host));
+    Some(Overdue {
+        volume: group.name().to_owned(),
+        age: hosts.iter().filter_map(|host| age(*host)).min(),
+        hosts: hosts.into_iter().map(|host| view.host_name(host)).collect(),
+    })
+}
+
+/// Returns since when the copies have been wanted without interruption. A takeover uses one up.
+fn since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSeconds {
+    let mut history: Vec<_> = view.state.revisions(&group.app).map(|(_, one)| one).collect();
+    history.sort_by_key(|one| Reverse(one.sequence()));
+    let same = history
+        .into_iter()
+        .take_while(|one| one.intent == Intent::Run && groups(one).contains(group));
+    let takeovers = group.volumes.keys().filter_map(|volume| plan.takeovers.get(volume));
+    let first = same.last().map(|one| one.origin.at);
+    takeovers.map(|takeover| takeover.at).chain(first).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::logic::testing::{Cluster, deployment, host, revision, volume};
+    use crate::model::{HostStandbys, Revision, StandbyCopy, StandbyRules};
+
+    /// Returns a revision from this time whose volume is copied every five minutes.
+    fn shop(sequence: u64, at: u64) -> Revision {
+        let mut db = deployment("db", 1);
+        db.container.mounts = vec![volume("data")];
+        let mut shop = revision(sequence, &[("db", db)]);
+        shop.volumes.get_mut("data").unwrap().standby = Some(StandbyRules::default());
+        shop.origin.at = WallSeconds(at);
+        shop
+    }
+
+    /// Returns a cluster whose last host has the volume.
+    fn cluster(n_hosts: usize) -> Cluster {
+        let mut cluster = Cluster::new(n_hosts);
+        cluster.change(n_hosts, |facts| facts.volumes = ["shop_data".to_owned()].into());
+        cluster.submit(shop(1, 1_000));
+        assert_eq!(cluster.settle().pins["shop_data"], host(n_hosts));
+        cluster
+    }
+
+    /// Returns the hosts and the age of each overdue copy.
+    fn found(cluster: &Cluster, now: u64) -> Vec<(String, Option<u64>)> {
+        let all = cluster.look(|view| overdue(view, WallSeconds(now)));
+        all.into_iter().map(|one| (one.hosts.join(" "), one.age)).collect()
+    }
+
+    #[test]
+    fn a_first_copy_is_overdue_even_if_the_app_is_updated_meanwhile() {
+        let mut cluster = cluster(2);
+        assert_eq!(found(&cluster, 1_600), []);
+        assert_eq!(found(&cluster, 1_601), [("name1".to_owned(), None)]);
+        cluster.submit(shop(2, 1_590));
+        assert_eq!(found(&cluster, 1_601), [("name1".to_owned(), None)]);
+        cluster.change(2, |facts| facts.volumes.clear());
+        assert_eq!(found(&cluster, 1_601), [], "there is nothing to copy");
+    }
+
+    #[test]
+    fn a_copy_that_is_not_updated_is_overdue_while_its_source_is_alive() {
+        let mut cluster = cluster(2);
+        let copy: StandbyCopy = serde_json::from_value(
+            serde_json::json!({"volumes": ["shop_data"], "from": host(2), "at": 2_000}),
+        )
+        .unwrap();
+        let copies = [("shop_data".to_owned(), copy)].into();
+        cluster.stands_by(1, &HostStandbys { copies, ..HostStandbys::default() });
+        assert_eq!(found(&cluster, 2_900), []);
+        assert_eq!(found(&cluster, 2_901), [("name1".to_owned(), Some(901))]);
+        cluster.kill(2);
+        assert_eq!(found(&cluster, 2_901), []);
+    }
+
+    #[test]
+    fn a_copy_that_no_host_can_keep_is_overdue() {
+        assert_eq!(found(&cluster(1), 1_601), [(String::new(), None)]);
+    }
+}
