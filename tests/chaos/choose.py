@@ -117,6 +117,10 @@ def _volume_options(state: State, volume: str) -> list[tuple[str, float]]:
 def closing_step(state: State, earlier: list[Step]) -> Step | None:
     """Returns the next of the steps that end each sequence: they repair all faults, and read each volume again."""
     texts = ["repair"] * bool(state.faults) + ["activate"] * bool(state.seen.drained)
+    for name, app in sorted(state.seen.apps.items()):
+        # An update or a move that has not finished must not be stuck.
+        if [one.version for one in state.seen.containers if one.app == name] != [app.version] * app.n_running:
+            texts += [f"up {name} {app.variant_name} => done"] * bool(state.writes(app.variant.volume))
     for volume in sorted({write.volume for write in state.readable} - {one.volume for one in state.seen.containers}):
         if users := state.seen.users(volume):
             # The data of an app must be usable. Other volumes may have several copies, so that `up` has to ask.

@@ -6,6 +6,7 @@ import dataclasses
 import unittest
 from typing import Any
 
+from choose import closing_step
 from cluster import HOSTS
 from facts import App, Confirmation, Container, Observation, Result, Write
 from model import LOST, NOT_DONE, TWO_WRITERS, State, judge
@@ -76,6 +77,11 @@ class Model(unittest.TestCase):
         for step in ("stop a", "restart a", "scale a 2", "mv a_data h3", "backup", "job a", "drain h1"):
             self.check([NOT_DONE], step)
             self.check([], step, code=3)
+
+    def test_sequence_ends_with_a_check_of_an_app_that_lacks_a_container(self) -> None:
+        self.assertIsNone(closing_step(State(BEFORE, readable={OLD: 10}), []))
+        stuck = dataclasses.replace(BEFORE, apps={"a": dataclasses.replace(APP, n_running=2)})
+        self.assertEqual(closing_step(State(stuck, readable={OLD: 10}), []), parse_step("up a standby => done"))
 
 
 class Shrinking(unittest.TestCase):
