@@ -24,6 +24,7 @@ use crate::logic::core::Core;
 use crate::logic::drain::{Fate, leavers};
 use crate::logic::host_autoscaler;
 use crate::logic::schedule::lost_port;
+use crate::logic::shares;
 use crate::logic::state::State;
 use crate::logic::targets::Target;
 use crate::logic::view::ClusterView;
@@ -316,6 +317,7 @@ fn assigned(
     } else if shown.phase.is_none() {
         shown.reason = Some("its host has not reported a status yet".to_owned());
     }
+    shown.reason = shares::explain(view, assignment).or(shown.reason);
     shown
 }
 

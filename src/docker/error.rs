@@ -96,6 +96,6 @@ impl EngineError {
 
 impl From<EngineError> for Failure {
     fn from(error: EngineError) -> Self {
-        Self { no_room: error.is_for_want_of_room(), reason: error.sentence() }
+        Self { no_room: error.is_for_want_of_room(), ..Self::from(error.sentence()) }
     }
 }

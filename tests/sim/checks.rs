@@ -23,6 +23,7 @@ pub(crate) fn always(world: &mut World) {
     let mut copies: BTreeMap<(ReplicaId, Generation), BTreeSet<&str>> = BTreeMap::new();
     let mut first_shop_is_ready = false;
     let mut web = None;
+    let mut on_share = Vec::new();
     for host in world.hosts.iter_mut().filter(|host| host.powered) {
         for container in host.engine.truth(now) {
             let place = (container.replica.clone(), container.generation);
@@ -39,11 +40,15 @@ pub(crate) fn always(world: &mut World) {
             }
             copies.entry(place).or_default().insert(&host.name);
             let made = host.engine.made(&container.id).expect("it was listed");
+            if container.replica.service.as_str() == "notes" {
+                on_share.push(host.name.as_str());
+            }
             for volume in made.volumes.values() {
                 writers.entry(volume.clone()).or_default().insert(&host.name);
             }
         }
     }
+    assert!(on_share.len() <= 1, "the share is written on {on_share:?} at {now:?}");
     for (volume, hosts) in writers {
         assert!(hosts.len() <= 1, "volume {volume} is written on {hosts:?} at {now:?}");
     }

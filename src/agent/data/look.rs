@@ -11,6 +11,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use muster_sync::{below, path_of};
 use rustix::fs::{CWD, Mode, OFlags, openat, readlinkat};
 
+use crate::agent::shares::share;
 use crate::model::{DataCopy, WallSeconds, clean_path, is_os_path, sha256_hex};
 
 /// Maximum number of folder entries to read. A folder with more contains data rather than configuration, and is not
@@ -18,20 +19,6 @@ use crate::model::{DataCopy, WallSeconds, clean_path, is_os_path, sha256_hex};
 const ENTRIES_MAX: usize = 4096;
 /// Maximum number of bytes to read per path.
 const BYTES_MAX: u64 = 4 << 20;
-
-/// File systems that other hosts can also mount.
-const NETWORK: &[&str] = &[
-    "9p",
-    "beegfs",
-    "ceph",
-    "cifs",
-    "fuse.glusterfs",
-    "fuse.sshfs",
-    "lustre",
-    "nfs",
-    "nfs4",
-    "smb3",
-];
 
 /// Files that only preserve an empty folder in version control, and default content of new file systems.
 const PLACEHOLDERS: &[&str] = &[".gitignore", ".gitkeep", ".keep", "lost+found"];
@@ -78,38 +65,6 @@ fn found(path: &Path) -> io::Result<Option<Metadata>> {
 
 fn is_special(kind: FileType) -> bool {
     kind.is_socket() || kind.is_fifo() || kind.is_block_device() || kind.is_char_device()
-}
-
-/// Returns the location of a path on a file server, if it is on one. It is the same for every host that mounts it.
-/// `mounts` is the content of `/proc/self/mountinfo`.
-fn share(path: &str, mounts: &str) -> Option<String> {
-    let mut best: Option<(usize, String)> = None;
-    for line in mounts.lines() {
-        let Some((own, of_type)) = line.split_once(" - ") else { continue };
-        let mut own = own.split(' ').skip(3);
-        let (Some(root), Some(at)) = (own.next(), own.next()) else { continue };
-        let mut of_type = of_type.split(' ');
-        let (Some(kind), Some(source)) = (of_type.next(), of_type.next()) else { continue };
-        let at = unescaped(at);
-        let rest = path.strip_prefix(at.trim_end_matches('/'));
-        let Some(rest) = rest.filter(|rest| rest.is_empty() || rest.starts_with('/')) else {
-            continue;
-        };
-        // If several file systems are mounted on one path, the last one is visible.
-        if best.as_ref().is_none_or(|(length, _)| *length <= at.len()) {
-            let is_shared = NETWORK.contains(&kind);
-            let root = unescaped(root);
-            let share = format!("{kind} {}{}{rest}", unescaped(source), root.trim_end_matches('/'));
-            best = Some((at.len(), if is_shared { share } else { String::new() }));
-        }
-    }
-    best.map(|(_, share)| share).filter(|share| !share.is_empty())
-}
-
-/// Decodes the kernel's escapes, such as `\040` for a space.
-fn unescaped(text: &str) -> String {
-    let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    escapes.iter().fold(text.to_owned(), |text, (escape, plain)| text.replace(escape, plain))
 }
 
 /// State of an inspection.

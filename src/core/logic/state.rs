@@ -408,6 +408,12 @@ impl State {
         records.filter_map(|(key, record)| record.fact().map(|fact| (key, fact)))
     }
 
+    /// Returns the version of the latest record of a host.
+    pub fn last_version(&self, owner: &HostId) -> Version {
+        let records = self.records.get(owner).into_iter().flat_map(|owned| owned.records.values());
+        records.map(|record| record.version).max().unwrap_or_default()
+    }
+
     /// Returns every record.
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.records.values().flat_map(|owned| owned.records.values())

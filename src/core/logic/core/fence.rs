@@ -1,12 +1,14 @@
-//! Decides when services of this host may write to volumes that have standby copies. Another host may have
-//! taken over while this one was off or cut off, so there would be two writers.
+//! Decides when services of this host may write to volumes that have standby copies, or to data on a file server of which
+//! they are the only writer. Another host may have taken over while this one was off or cut off, so there would be two
+//! writers.
 //!
-//! After a start of the agent, such services wait until more than half of the members have answered. If a copy can take
-//! over by itself, they also stop without contact to as many, long before this happens.
+//! After a start of the agent, such services wait until more than half of the members have answered. If another host can
+//! take over by itself, they also stop without contact to as many, long before this happens.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::shares::writer;
 use crate::logic::host::Desired;
 use crate::logic::membership::Membership;
 use crate::logic::operation::Observation;
@@ -20,6 +22,8 @@ const ALONE_MAX: Duration = Duration::from_secs(30);
 const ALONE_AT_START: Duration = Duration::from_secs(10);
 /// Seconds for services to stop. Together with [`ALONE_MAX`], this is less than a copy waits before it takes over.
 const STOP: u32 = 10;
+/// Time after which services are killed if they are still stopping. Hooks or an earlier stop may allow them much longer.
+const KILL: Duration = Duration::from_secs(15);
 /// A member that has not answered for this long may be out of reach.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// How long there must be contact before services write again, so that a takeover would be known.
@@ -50,10 +54,12 @@ pub(super) struct Fence {
 /// What is known about a volume that a replica writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Guard {
-    /// Whether a copy may take over by itself.
+    /// Whether another host may take over by itself.
     is_auto: bool,
     /// Whether it continues on another host.
     is_elsewhere: bool,
+    /// Whether it is on a file server, and has no copies.
+    is_shared: bool,
 }
 
 impl Fence {
@@ -75,7 +81,8 @@ impl Fence {
         seen: &Observation,
         desired: &mut [Desired<'_>],
     ) -> BTreeSet<HostId> {
-        let guards: Vec<Option<Guard>> = desired.iter().map(|item| guard(view, item)).collect();
+        let guards: Vec<Option<Guard>> =
+            desired.iter().map(|item| guard(view, seen, item)).collect();
         self.again = None;
         if guards.iter().all(Option::is_none) {
             return BTreeSet::new();
@@ -103,6 +110,11 @@ impl Fence {
                 "another host has taken over its volume"
             } else if self.is_open || self.was_open && !is_auto || may_go_on {
                 continue;
+            } else if guard.is_shared && self.contact.is_some() {
+                "checking that no other host has taken over"
+            } else if guard.is_shared {
+                "waiting for contact to more than half of the hosts, as another one may write to its \
+                 files; bring them back, or remove lost ones with `muster node rm --force`"
             } else if self.contact.is_some() {
                 "checking that no other host has taken over its volume"
             } else {
@@ -112,6 +124,13 @@ impl Fence {
             let stopped = Hold { state: Held::Stopped, timeout: Some(STOP) };
             item.hold = Some(item.hold.filter(|hold| hold.state.is_stopped()).unwrap_or(stopped));
             item.kept_out = Some(reason);
+            if runs(item) {
+                // It also has to stop if two plans disagree about it.
+                item.undecided = false;
+                if is_auto && now >= self.lost_at(now, membership) + KILL {
+                    item.hold = Some(Hold { state: Held::Killed, timeout: None });
+                }
+            }
         }
         let is_auto = guards.iter().flatten().any(|guard| guard.is_auto);
         if is_auto && counts(&self.members) { self.members.clone() } else { BTreeSet::new() }
@@ -145,9 +164,14 @@ impl Fence {
 
     /// Returns true if services that are running have to stop.
     fn has_lost(&self, now: Moment, membership: &Membership) -> bool {
+        now >= self.lost_at(now, membership)
+    }
+
+    /// Returns when they have to stop without further contact.
+    fn lost_at(&self, now: Moment, membership: &Membership) -> Moment {
         let last = self.last_contact(now, membership);
         let until = last.map(|last| last + ALONE_MAX).unwrap_or_default();
-        now >= until.max(self.started + ALONE_AT_START)
+        until.max(self.started + ALONE_AT_START)
     }
 
     fn judge(&mut self, now: Moment, membership: &Membership, settled: bool, any_runs: bool) {
@@ -174,8 +198,11 @@ fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>)
     membership.last_majority(members).is_some_and(|last| now.since(last) < ANSWER_MAX)
 }
 
-/// Returns what is known about the volumes with copies that a replica writes to.
-fn guard(view: &ClusterView<'_>, item: &Desired<'_>) -> Option<Guard> {
+/// Returns what is known about the data that a replica writes to, if another host could take it over.
+fn guard(view: &ClusterView<'_>, seen: &Observation, item: &Desired<'_>) -> Option<Guard> {
+    if writer(view, seen, item).is_some_and(|writer| writer.is_movable) {
+        return Some(Guard { is_auto: true, is_elsewhere: false, is_shared: true });
+    }
     let app = &item.assignment.replica.app;
     let revision = view.state.revision(app, &item.assignment.revision)?;
     let written = |group: &Group| writes(revision, &item.deployment, group);
@@ -186,6 +213,7 @@ fn guard(view: &ClusterView<'_>, item: &Desired<'_>) -> Option<Guard> {
         Some(Guard {
             is_auto: group.rules.auto || known.is_some_and(|known| known.is_auto),
             is_elsewhere: is_elsewhere || known.is_some_and(|known| known.is_elsewhere),
+            is_shared: false,
         })
     })
 }

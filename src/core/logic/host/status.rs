@@ -11,7 +11,7 @@ use crate::model::{
 use super::super::health::Verdict;
 use super::exit_reasons;
 use super::hooks::{GREETING_FAILED, StepNow, owes_greeting};
-use super::{Desired, HostMachine, Instance, key, may_run_again, starts_again};
+use super::{Desired, HostMachine, Instance, Target, key, may_run_again, starts_again};
 
 impl HostMachine {
     /// Returns the status of an app's replicas on this host.
@@ -36,6 +36,10 @@ impl HostMachine {
         for container in &self.seen.containers {
             let place = (container.replica.clone(), container.generation);
             let (phase, reason) = if self.leaving.contains_key(&container.id) {
+                if container.state == ContainerState::Lost {
+                    // It cannot be removed while the engine is down, and its successor need not wait for that.
+                    continue;
+                }
                 (Phase::Stopping, None)
             } else if self.ahead.contains(&container.id) {
                 (Phase::Running, Some("created for a newer plan than the current one".to_owned()))
@@ -74,6 +78,14 @@ impl HostMachine {
         }
         self.phases.retain(|place, _| present.contains(place));
         all
+    }
+
+    /// Returns the generations of a replica for which an operation is about to start a container.
+    pub fn starting(&self, replica: &ReplicaId) -> impl Iterator<Item = Generation> {
+        self.busy.values().filter_map(move |busy| match &busy.target {
+            Target::Replica(own, generation) if busy.starts && own == replica => Some(*generation),
+            _ => None,
+        })
     }
 
     /// Returns a later generation that prevents an assigned one from running.

@@ -10,7 +10,7 @@ use crate::model::{
     Availability, Begins, DataCopy, HostId, Liveness, LocalData, ServiceName, is_within,
 };
 
-type Hosts = BTreeSet<HostId>;
+pub(super) type Hosts = BTreeSet<HostId>;
 
 /// The input for the rules.
 pub(super) struct Finder<'a> {
@@ -71,28 +71,6 @@ impl<'a> Finder<'a> {
         Ok(self.best(services, data, hosts).map(|host| (host, None)))
     }
 
-    /// Returns the paths that several hosts mount from the same file server, with these hosts.
-    pub(super) fn shared(&self) -> BTreeMap<String, Hosts> {
-        let data: BTreeSet<&LocalData> = self.units.iter().flat_map(|unit| &unit.data).collect();
-        let shared = data.into_iter().filter_map(|data| {
-            let copies = self.copies(data);
-            let is_shared = |host: &HostId| copies.get(host).is_some_and(|copy| copy.shared);
-            let Right::Equal(mut hosts) = self.right_copy(data, &copies) else { return None };
-            if !hosts.iter().all(is_shared) {
-                return None;
-            }
-            // Assume that hosts that do not respond still mount it.
-            let found = self.question.found;
-            let before = self.shared_before(key(data)).into_iter().flatten();
-            hosts.extend(before.filter(|host| !found.contains_key(*host)).cloned());
-            let users = self.users(data);
-            let allowed = self.allowed(&users.iter().collect::<Vec<_>>());
-            let is_useful = hosts.len() > 1 && !hosts.is_disjoint(&allowed);
-            is_useful.then(|| (key(data).to_owned(), hosts))
-        });
-        shared.collect()
-    }
-
     /// Returns the hosts that mounted a path from a file server when the app was last changed.
     fn shared_before(&self, path: &str) -> Option<&'a Hosts> {
         let winner = self.question.view.state.winner(&self.question.revision.app)?;
@@ -106,6 +84,9 @@ impl<'a> Finder<'a> {
         let (services, name) = (self.users(data), key(data).to_owned());
         if let Some(host) = services.iter().find_map(|service| self.arriving.get(service)) {
             return Ok(Some([host.clone()].into()));
+        }
+        if let Some(hosts) = self.share_hosts(data) {
+            return Ok(Some(hosts));
         }
         let is_path = data.path.is_some();
         // The user specified unreachable hosts, so assume that the data is there.
@@ -148,7 +129,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns the copy to use, ignoring constraints.
-    fn right_copy(&self, data: &LocalData, copies: &Copies<'_>) -> Right {
+    pub(super) fn right_copy(&self, data: &LocalData, copies: &Copies<'_>) -> Right {
         let Question { view, here, found, .. } = self.question;
         let hosts = |hosts: &mut dyn Iterator<Item = &HostId>| hosts.cloned().collect::<Hosts>();
         // All hosts that mount the file server have the copy that was last used.
@@ -225,7 +206,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns the hosts that satisfy the constraints of all services, or every host if there is none.
-    fn allowed(&self, services: &[&ServiceName]) -> Hosts {
+    pub(super) fn allowed(&self, services: &[&ServiceName]) -> Hosts {
         let hosts = &self.question.view.hosts;
         let holds = |(host, view): &(&&HostId, &HostView<'_>)| {
             self.units_of(services)
@@ -243,7 +224,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns the services that mount a volume or path.
-    fn users(&self, data: &LocalData) -> Vec<ServiceName> {
+    pub(super) fn users(&self, data: &LocalData) -> Vec<ServiceName> {
         let users = self.units.iter().filter(|unit| unit.data.contains(data));
         users.map(|unit| unit.name.clone()).collect()
     }
@@ -316,10 +297,10 @@ impl<'a> Finder<'a> {
 }
 
 /// Copies of a volume or path by host.
-type Copies<'a> = BTreeMap<&'a HostId, &'a DataCopy>;
+pub(super) type Copies<'a> = BTreeMap<&'a HostId, &'a DataCopy>;
 
 /// The copy to use.
-enum Right {
+pub(super) enum Right {
     /// There is no copy.
     None,
     /// Any of these hosts, as their copies are equal.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Planner;
 use super::gang::gang_of;
 use crate::logic::schedule::{self, Request};
+use crate::logic::shares::{has_stopped, single_writer};
 use crate::logic::targets::Target;
 use crate::model::{Assignment, Deployment, Liveness, Phase, Replicas, RestartPolicy, Waiting};
 
@@ -145,8 +146,8 @@ impl Planner<'_> {
         ours.clone()
     }
 
-    /// Returns true if a replica has to leave its host immediately: the host is dead, and no data ties the replica to
-    /// it. Leaving a drained host works like an update instead.
+    /// Returns true if a replica has to leave its host immediately: the host is dead, no data ties the replica to it,
+    /// and it cannot become a second writer. Leaving a drained host works like an update instead.
     fn must_leave(&mut self, assignment: &Assignment, target: &Target<'_>) -> bool {
         let deployment = &target.deployment;
         let host = self.view.hosts.get(&assignment.host);
@@ -172,6 +173,17 @@ impl Planner<'_> {
                 let waiting = Waiting::DataOnDeadHost { data, host };
                 self.waiting.insert(assignment.replica.to_string(), waiting);
             }
+            return false;
+        }
+        if dead
+            && let Some(writer) =
+                single_writer(target.revision, deployment, assignment.replica.index)
+            && !has_stopped(self.view, &assignment.host, &assignment.replica)
+        {
+            // Older agents could not read a plan with a reason of its own.
+            let host = self.view.host_name(&assignment.host);
+            let waiting = Waiting::DataOnDeadHost { data: writer.data, host };
+            self.waiting.insert(assignment.replica.to_string(), waiting);
             return false;
         }
         if (unwanted || cramped) && !dead {

@@ -86,6 +86,7 @@ impl<'a> Planner<'a> {
                 && gang_of(&target.deployment).is_none()
                 && !self.rollouts.contains_key(*service)
                 && self.pins_of(target).is_empty()
+                && !target.is_single_writer(1)
                 && target.revision.replica_data(&target.deployment, 1).is_empty()
                 && !self.of_service(service).any(|one| one.done || self.has_own_data(one))
         });

@@ -57,6 +57,7 @@ impl<'a> Planner<'a> {
         is_counted
             && copy.spec_hash == target.spec_hash
             && !copy.is_over()
+            && !target.is_single_writer(copy.replica.index)
             && !deployment.is_one_shot()
             && gang_of(deployment).is_none()
     }

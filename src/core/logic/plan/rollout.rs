@@ -55,7 +55,11 @@ impl<'a> Planner<'a> {
             budget = budget.saturating_sub(down.len());
             for assignment in down {
                 // An unreachable host may return soon with all its replicas.
-                if self.view.liveness(&assignment.host) == Liveness::Alive {
+                let is_alive = self.view.liveness(&assignment.host) == Liveness::Alive;
+                // The next host of a single writer waits for this one, so it has to know about it.
+                let is_unreported = self.view.status(&assignment).is_none()
+                    && target.is_single_writer(assignment.replica.index);
+                if is_alive && !is_unreported {
                     self.go(&assignment, target, &mut room);
                 } else {
                     let name = assignment.replica.to_string();
@@ -147,6 +151,7 @@ impl<'a> Planner<'a> {
         // A replica that cannot run in parallel with its old copy stops first, as does one that is not running.
         // One-shot programs may rely on being the only writer to a file server.
         let start_first = target.policy.start_first.unwrap_or(!target.writes_alone());
+        let start_first = start_first && !target.is_single_writer(old.replica.index);
         let start_first = self.view.is_up(old) && !pinned && start_first;
         self.assignments.remove(&old.replica);
         self.load.remove(&old.host, &old.replica, deployment, &old.devices);

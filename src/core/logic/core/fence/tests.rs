@@ -42,20 +42,25 @@ impl Bench {
 
     /// Returns true if the service may run at this time.
     fn may_run(&mut self, at: u64) -> bool {
+        self.hold(at).is_none()
+    }
+
+    /// Returns what happens to the service at this time, if it may not run.
+    fn hold(&mut self, at: u64) -> Option<Held> {
         let Self { cluster, membership, fence, runs } = self;
         let mut seen = Observation::default();
         let plan = cluster.current();
         if *runs {
             seen.set_containers(plan.assignments.iter().map(running).collect());
         }
-        let (stopped, voters) = cluster.look(|view| {
+        let (held, voters) = cluster.look(|view| {
             let mut all = desired(view);
             let voters = fence.apply(Moment(at), (view, membership, true), &seen, &mut all);
-            (all[0].hold.is_some(), voters)
+            (all[0].hold.map(|hold| hold.state), voters)
         });
         assert!(voters.is_empty() || voters.len() == membership.members().len() + 1);
-        *runs = !stopped;
-        *runs
+        *runs = held.is_none();
+        held
     }
 }
 
@@ -87,6 +92,19 @@ fn without_contact_services_stop_before_a_copy_takes_over() {
     assert!(!bench.may_run(50_000));
     bench.answer(55_000, 3);
     assert!(bench.may_run(55_000));
+}
+
+#[test]
+fn a_service_that_does_not_stop_in_time_is_killed() {
+    let mut bench = Bench::new(3, true);
+    bench.runs = true;
+    bench.answer(10_000, 2);
+    assert!(bench.may_run(10_000));
+    for (at, held) in [(40_000, Held::Stopped), (55_000, Held::Killed)] {
+        bench.runs = true;
+        assert_eq!(bench.hold(at), Some(held));
+    }
+    assert!(ALONE_MAX + KILL < crate::logic::standby::TAKE_OVER);
 }
 
 #[test]
