@@ -193,7 +193,8 @@ class Hosts(Cluster):
     def containers(self) -> list[Container]:
         found = []
         for host, pid in self.pids.items():
-            listed = self.get(host, "docker", "/containers/json")
+            # With a full disk, the list can lack the state of a container that has started.
+            listed = self.get(host, "docker", "/containers/json?all=1")
             for one in (one for one in listed if one["Labels"].get("muster.service") == "db"):
                 details = self.get(host, "docker", f"/containers/{one['Id']}/json")
                 if not details or not details["State"]["Pid"]:
