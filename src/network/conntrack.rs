@@ -87,16 +87,28 @@ fn purge_family(
     let mut stale = Vec::new();
     let take = |body: &[u8]| stale.extend(flow(body, twins).filter(|flow| is_stale(intent, flow)));
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
-    for flow in &stale {
-        let body = [header.as_slice(), &flow.name].concat();
-        match socket.request(DELETE, ACKNOWLEDGE, &body, |_| {}) {
+    let mut n_deleted = 0;
+    for old in &stale {
+        let body = [header.as_slice(), &old.name].concat();
+        // Listing a large table takes long enough for a handshake to complete, and deleting its entry would reset the
+        // connection. The kernel has no conditional delete, so check again right before.
+        let mut is_still_stale = false;
+        let check = |body: &[u8]| {
+            is_still_stale = flow(body, twins).is_some_and(|now| is_stale(intent, &now));
+        };
+        let mut result = socket.request(GET, ACKNOWLEDGE, &body, check);
+        if result.is_ok() && is_still_stale {
+            result = socket.request(DELETE, ACKNOWLEDGE, &body, |_| {});
+            n_deleted += usize::from(result.is_ok());
+        }
+        match result {
             Ok(()) => {}
             // The entry has expired in the meantime.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed(error)),
         }
     }
-    Ok(stale.len())
+    Ok(n_deleted)
 }
 
 fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {

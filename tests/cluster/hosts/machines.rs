@@ -176,15 +176,15 @@ fn measure_three_machines_to_a_running_app() {
 
 #[test]
 fn upgrade_from_08e459d_takes_one_command_and_fails_no_request() {
-    upgrade_from("08e459d");
+    upgrade_from("08e459d", 0);
 }
 
 #[test]
-fn upgrade_from_1daf47a_takes_one_command_and_fails_no_request() {
-    upgrade_from("1daf47a");
+fn upgrade_from_1daf47a_takes_one_command_and_keeps_serving() {
+    upgrade_from("1daf47a", super::upgrade::RESETS_OF_1DAF47A);
 }
 
-fn upgrade_from(release: &str) {
+fn upgrade_from(release: &str, n_resets_max: usize) {
     let released = released(release);
     let machines = Machines::boot(3);
     let cluster = &machines.cluster;
@@ -205,7 +205,10 @@ fn upgrade_from(release: &str) {
     let upgrade = machines.with_ssh("MUSTER upgrade --identity id");
     cluster.shell("h1", &machines.home, &upgrade).success();
     let visits = visitors.leave();
-    assert!(visits.failed() == 0 && visits.served > 100, "{visits:?}");
+    assert!(
+        visits.has_only_resets(hosts.len() * n_resets_max) && visits.served > 100,
+        "{visits:?}"
+    );
     let new = fs::metadata(machines.home.join("muster")).expect("it is there").len().to_string();
     for host in hosts {
         assert_eq!(run(host, "stat -c %s /usr/local/bin/muster"), new);

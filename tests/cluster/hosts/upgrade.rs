@@ -11,6 +11,9 @@ use crate::support::{
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const PORT: u16 = 8081;
+/// Connections that an agent of 1daf47a may reset per restart in the cluster: it deletes the conntrack entry of a
+/// handshake that completes while it lists the entries. The visitors have one connection at a time.
+pub(crate) const RESETS_OF_1DAF47A: usize = 1;
 /// A service with data. Its container must survive the whole test.
 const STORE: &str = "  store:
     image: busybox:1
@@ -39,12 +42,12 @@ struct Mixed<'lab> {
 
 #[test]
 fn upgrade_from_08e459d_and_back_fails_no_request() {
-    upgrade_and_back(released("08e459d"), State::Plaintext);
+    upgrade_and_back(released("08e459d"), State::Plaintext, 0);
 }
 
 #[test]
-fn upgrade_from_1daf47a_and_back_fails_no_request() {
-    upgrade_and_back(released("1daf47a"), State::Encrypted);
+fn upgrade_from_1daf47a_and_back_keeps_serving() {
+    upgrade_and_back(released("1daf47a"), State::Encrypted, RESETS_OF_1DAF47A);
 }
 
 #[test]
@@ -55,7 +58,8 @@ fn upgrade_from_1daf47a_restores_its_standby_copy_and_backup() {
     assert!(status.expect("it is executable").success(), "see its output");
 }
 
-fn upgrade_and_back(released: String, state: State) {
+/// Each replacement of an agent may reset `n_resets_max` connections.
+fn upgrade_and_back(released: String, state: State, n_resets_max: usize) {
     let cluster = Cluster::bare(HOSTS.len());
     let programs = HOSTS.map(|_| released.clone());
     let mut mixed = Mixed { cluster: &cluster, released, state, programs, version: 0 };
@@ -64,20 +68,22 @@ fn upgrade_and_back(released: String, state: State) {
     let visitors = Visitors::come(&cluster, &HOSTS, PORT);
     for program in [MUSTER.to_owned(), mixed.released.clone()] {
         for (index, host) in HOSTS.into_iter().enumerate() {
+            let n_before = visitors.visits().failed();
             mixed.replace(index, &program);
             // From the host that has changed, and from the next one, which still has the other version.
             mixed.update_from(index);
             mixed.update_from((index + 1) % HOSTS.len());
             mixed.hosts_reach_each_other();
             assert_eq!(mixed.store(), store, "the service with data was restarted");
-            let failures = visitors.visits().failures;
-            assert!(failures.is_empty(), "{host} got {program}: {failures:#?}");
+            let visits = visitors.visits();
+            let is_fine = visits.has_only_resets(n_before + n_resets_max);
+            assert!(is_fine, "{host} got {program}: {:#?}", visits.failures);
         }
     }
     let visits = visitors.leave();
-    assert_eq!(visits.failed(), 0, "{visits:?}");
+    assert!(visits.has_only_resets(2 * HOSTS.len() * n_resets_max), "{visits:?}");
     assert!(visits.served > 100, "{visits:?}");
-    println!("upgraded and back under {} requests, none failed", visits.served);
+    println!("upgraded and back under {} requests, {} failed", visits.served, visits.failed());
     mixed.released_follows_a_crash();
 }
 

@@ -279,9 +279,7 @@ fn row_18_packets_get_through_a_path_that_swallows_large_ones() {
     // lost, and the tunnel would have no reason to shrink.
     let server = &cluster.containers("h2", "server")[0];
     let pid = cluster.docker("h2", &["inspect", "-f", "{{.State.Pid}}", server]);
-    let forget =
-        ["nsenter", "-t", &pid, "-n", "sh", "-c", "ip route show cache; ip route flush cache"];
-    println!("remembered: {}", cluster.exec("h2", &forget).success());
+    cluster.exec("h2", &["nsenter", "-t", &pid, "-n", "ip", "route", "flush", "cache"]).success();
     reads_all(&cluster);
     load_rules(&cluster, BLACK_HOLE);
     reads_all(&cluster);

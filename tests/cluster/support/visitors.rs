@@ -82,6 +82,11 @@ impl Visits {
         self.failures.len()
     }
 
+    /// Returns true if no request has failed, apart from at most so many connections that were reset.
+    pub(crate) fn has_only_resets(&self, n_max: usize) -> bool {
+        self.failed() <= n_max && self.failures.iter().all(|line| line.contains("reset by peer"))
+    }
+
     fn record(&mut self, address: SocketAddr, result: std::io::Result<()>) {
         match result {
             Ok(()) => self.served += 1,
