@@ -63,7 +63,10 @@ impl<E: Engine> Agent<E> {
         };
         let asked = host.clone();
         let address = cluster.core.look(move |core| core.membership().address(&asked)).await?;
-        let address = address.ok_or_else(|| unreachable("it is unknown".to_owned()))?;
+        let address = address.ok_or_else(|| {
+            ApiError::user(format!("no host has the id `{host}`"))
+                .hint("use the ids that `muster nodes --json` shows")
+        })?;
         let header = encode(&Header::Build(Box::new(build)));
         let opened = cluster.transport.open(&host, address, header).await;
         let (to, from) = opened.map_err(|error| unreachable(chain(&error)))?;
