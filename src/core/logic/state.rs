@@ -151,6 +151,10 @@ impl State {
             let known = state.revisions.entry(revision.app.clone()).or_default();
             known.insert(revision);
         }
+        // After a power cut, the disk may have a removal and still the records of that host, in any order.
+        for host in state.removed.clone() {
+            state.forget_host(&host);
+        }
         // After a crash, the disk may still contain deleted revisions.
         let apps: Vec<AppName> = state.revisions.keys().cloned().collect();
         apps.iter().for_each(|app| state.prune(app));
