@@ -68,6 +68,7 @@ impl<E: Engine> Agent<E> {
                 cluster.observer.refresh().await;
                 Answer::ImageHere(self.has_image(&reference).await)
             }
+            Request::KeepImage(image) => cluster.keep_image(&image).await,
             Request::Clock => Answer::Clock(wall_millis()),
             Request::Authority(succession) => self.adopt(cluster, &from, *succession).await,
             Request::Stats(app) => {
@@ -126,6 +127,10 @@ impl<E: Engine> Agent<E> {
                 let promoted = self.promote_here(cluster, &app, volume, host).await;
                 promoted.map_or_else(Answer::Refused, |()| Answer::Promoted)
             }
+            Request::RecoverVolume { name, from } => cluster
+                .recover(&name, from)
+                .await
+                .map_or_else(Answer::Refused, |()| Answer::Promoted),
             Request::Challenge { challenge, is_over } => {
                 let answer = cluster.certificates.answer(&cluster.ingress, challenge, is_over);
                 let refused = |reason| Answer::Refused(ApiError::cluster(reason));
@@ -168,6 +173,7 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::CheckPorts(_)
         | Request::CheckAddresses(_)
         | Request::CheckImage(_)
+        | Request::KeepImage(_)
         | Request::Authority(_)
         | Request::Stats(_)
         | Request::Trends { .. }
@@ -184,6 +190,7 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::RestoreVolumes(_)
         | Request::Restoring { .. }
         | Request::Promote { .. }
+        | Request::RecoverVolume { .. }
         | Request::Challenge { .. }
         | Request::TestChannel(_)
         | Request::Failures

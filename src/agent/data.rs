@@ -19,8 +19,10 @@ use crate::docker::{Engine, VolumeInfo};
 use crate::logic::core::Core;
 use crate::logic::locate::{self, Located, Note, Question, Unplaced};
 use crate::logic::standby;
+use crate::logic::volumes::admission::{Admitted, admit};
 use crate::model::{
-    DataCopies, DataCopy, HostId, Reach, Revision, Role, SealedRevision, ServiceName, VolumeSpec,
+    DataCopies, DataCopy, HostId, Intent, Reach, Revision, Role, SealedRevision, ServiceName,
+    VolumeSpec,
 };
 use crate::swarm::Caller;
 
@@ -62,20 +64,16 @@ impl Typed {
 
 /// The result of locating a revision's data.
 #[derive(Debug, Clone)]
-pub(super) struct WithData {
-    /// The revision, including the locations.
-    pub(super) revision: SealedRevision,
-    /// The details.
-    pub(super) located: Located,
-}
+pub(super) struct WithData(pub(super) Admitted);
 
 impl WithData {
     /// Returns why the app cannot run.
     pub(super) fn refusals(&self) -> impl Iterator<Item = Refusal> {
-        let unplaced = self.located.unplaced.iter().map(|one| (one.to_string(), one.hint()));
-        let copies = standby::refusals(&self.revision).into_iter();
+        let unplaced = self.0.located.unplaced.iter().map(|one| (one.to_string(), one.hint()));
+        let copies = standby::refusals(&self.0.revision).into_iter();
         let copies = copies.map(|one| (one.to_string(), one.hint));
-        unplaced.chain(copies).map(|(message, hint)| Refusal {
+        let conflicts = self.0.conflicts.iter().map(|one| (one.to_string(), one.hint()));
+        conflicts.chain(unplaced).chain(copies).map(|(message, hint)| Refusal {
             message,
             hint: Some(hint),
             image: None,
@@ -84,7 +82,7 @@ impl WithData {
 
     /// Adds the reasons for the placement of services, and notes about their data, to a preview.
     pub(super) fn explain(&self, mut preview: PlanPreview) -> PlanPreview {
-        let Located { bound, notes, unplaced, arriving, .. } = &self.located;
+        let Located { bound, notes, unplaced, arriving, .. } = &self.0.located;
         let service = |change: &Change| change.subject.split('/').next().map(ServiceName::new);
         // Without a query, there are no locations to explain.
         let undecided: BTreeSet<&ServiceName> =
@@ -104,7 +102,27 @@ impl WithData {
             }
         }
         let advice = |note: &Note| Advice { message: note.to_string(), hint: note.hint() };
-        PlanPreview { notes: notes.iter().map(advice).collect(), ..preview }
+        self.explain_removal(PlanPreview { notes: notes.iter().map(advice).collect(), ..preview })
+    }
+
+    /// Makes a preview list every volume that `down -v` deletes, and none that stays.
+    fn explain_removal(&self, mut preview: PlanPreview) -> PlanPreview {
+        let subject = |name: &String| format!("volume {name}");
+        for name in &self.0.removal.shared {
+            preview.changes.retain(|change| change.subject != subject(name));
+            preview.notes.push(Advice {
+                message: format!("volume `{name}` stays, because another app uses it"),
+                hint: Some(format!("once no app needs it, run `muster volume rm {name}`")),
+            });
+        }
+        for subject in self.0.removal.deleted.iter().map(subject) {
+            if preview.changes.iter().all(|change| change.subject != subject) {
+                let (host, reason) = (String::new(), "no longer needed".to_owned());
+                let action = Action::Remove;
+                preview.changes.push(Change { action, subject, host, reason, reload: false });
+            }
+        }
+        preview
     }
 }
 
@@ -119,10 +137,11 @@ impl<E: Engine> Agent<E> {
         let asked = revision.clone();
         let names =
             cluster.core.on_snapshot(move |core| locate::names(&core.view(), &asked)).await?;
-        if names.is_empty() {
-            return Ok(WithData { revision: revision.clone(), located: Located::default() });
+        if names.is_empty() && revision.intent != Intent::RemoveWithVolumes {
+            return Ok(WithData(Admitted::unchanged(revision.clone())));
         }
         let found = match typed {
+            _ if names.is_empty() => BTreeMap::new(),
             Typed::On { .. } | Typed::Elsewhere => self.data_everywhere(cluster, names).await?,
             Typed::Unseen => BTreeMap::new(),
         };
@@ -135,9 +154,7 @@ impl<E: Engine> Agent<E> {
             };
             let view = core.view();
             let question = Question { view: &view, revision: &asked, here, folder, found: &found };
-            let located = locate::locate(question);
-            let revision = located.settle(question, opened).into();
-            WithData { revision, located }
+            WithData(admit(question, opened))
         };
         cluster.core.on_snapshot(look).await
     }

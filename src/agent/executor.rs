@@ -13,8 +13,10 @@ use super::logins::login;
 use super::logs::archive::Archive;
 use super::progress::Progress;
 use super::requests::{add_search_domain, container, keep_anonymous, networks, volumes};
+use super::shares::{check_restart, check_start};
 use super::standby::takeover;
-use super::volumes::{Mover, await_release};
+use super::volumes::aside::set_aside;
+use super::volumes::{Mover, TURN_TIMEOUT, await_release};
 use crate::docker::{
     CreateContainer, CreateNetwork, CreateVolume, Engine, EngineError, Exec, ExecEnd,
 };
@@ -61,6 +63,7 @@ impl<E: Engine> Executor<E> {
         match operation {
             Operation::Run(run) => self.run(*run, progress).await,
             Operation::Start { container, secrets } => {
+                check_restart(&progress.core, &container).await?;
                 let _turn = self.adoptions.take_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
                 self.engine.start(&container).await.map_err(Failure::from)
@@ -71,6 +74,7 @@ impl<E: Engine> Executor<E> {
                 self.take_leave(&container, farewell).await;
                 self.engine.stop_within(&container, timeout).await?;
                 progress.tell(Phase::Starting).await;
+                check_restart(&progress.core, &container).await?;
                 self.engine.start(&container).await.map_err(Failure::from)
             }
             Operation::Stop { container, farewell, timeout } => {
@@ -102,6 +106,10 @@ impl<E: Engine> Executor<E> {
             Operation::RemoveVolume { name } => {
                 self.adoptions.let_go(&name)?;
                 self.engine.remove_volume(&name).await.map_err(Failure::from)
+            }
+            Operation::SetVolumeAside { name, reason } => {
+                self.adoptions.let_go(&name)?;
+                set_aside(&*self.engine, &name, reason, progress.core.now().wall).await.map(drop)
             }
         }
     }
@@ -170,6 +178,7 @@ impl<E: Engine> Executor<E> {
     }
 
     async fn run(&self, run: RunReplica, progress: &Progress) -> Result<(), Failure> {
+        check_start(&progress.core, &run.replica, run.generation).await?;
         let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
         progress.tell(Phase::Pulling).await;
         let request = ImageRequest {
@@ -185,7 +194,7 @@ impl<E: Engine> Executor<E> {
             self.engine.ensure_network(&network).await?;
         }
         for one in &run.continues {
-            let _turn = self.mover.wait_for_turn(&one.copy).await?;
+            let _turn = self.mover.wait_for_turn(&one.copy, TURN_TIMEOUT).await?;
             takeover::carry_out(&*self.engine, run.replica.app.as_str(), one).await?;
             let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
             let news = Box::new(StandbyNews::TookOver(volumes, one.number));
@@ -193,9 +202,17 @@ impl<E: Engine> Executor<E> {
             noted.map_err(|error| Failure::from(error.message))?;
             takeover::remove_copy(&*self.engine, &one.copy).await?;
         }
+        for spec in run.volumes.values().filter(|spec| spec.external) {
+            // Docker would create an empty one.
+            if self.engine.volume(&spec.name).await?.is_none() {
+                return Err(
+                    format!("external volume `{}` does not exist on this host", spec.name).into()
+                );
+            }
+        }
         for volume in volumes(&run) {
             if let Some(from) = &run.data_from {
-                self.mover.complete(&volume, from, progress).await?;
+                self.mover.complete(&volume, from, &progress.core, Some(progress)).await?;
             }
             self.engine.ensure_volume(&volume).await?;
         }
@@ -204,6 +221,8 @@ impl<E: Engine> Executor<E> {
             true => self.keep_anonymous(&mut container).await?,
             false => Vec::new(),
         };
+        // Fetching the image and the volumes may have taken long.
+        check_start(&progress.core, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
         match is_adopted {
             true => self.adoptions.replace(container, &own).await,

@@ -93,6 +93,7 @@ mod resolver;
 mod rpc;
 mod scaling;
 mod setup;
+mod shares;
 mod standby;
 mod startup;
 mod stats;

@@ -15,6 +15,7 @@ use crate::api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::uses::current_on;
 use crate::model::{HostId, Plan};
 use crate::swarm;
 
@@ -34,6 +35,11 @@ impl<E: Engine> Agent<E> {
         let (mut removal, volumes) = looked?;
         if !force {
             refuse(&removal, &volumes)?;
+            let id = removal.id.clone();
+            cluster
+                .core
+                .look(move |core| super::shares::check_removal(&core.view(), &id))
+                .await??;
         }
         if dry_run {
             return Ok(removal);
@@ -63,6 +69,8 @@ struct LostVolume {
     name: String,
     /// The host whose copy is used from then on, if there is one.
     copy_on: Option<String>,
+    /// The host with the newest standby copy, if there is one.
+    standby_on: Option<String>,
 }
 
 /// Returns the effects of removing a host, and the volumes that apps use there.
@@ -82,11 +90,16 @@ fn look(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiErro
             Some(host) => format!("uses the volume of the same name on `{host}`"),
             None => "starts with an empty volume".to_owned(),
         };
+        let standby = volume.standby_on.as_ref();
+        let standby = standby.map(|host| format!("; the standby copy on `{host}` is set aside"));
         Change {
             action: crate::api::Action::Remove,
             subject: format!("volume {}", volume.name),
             host: name.clone(),
-            reason: format!("its data stays on that host's disk; the new replica {next}"),
+            reason: format!(
+                "its data stays on that host's disk; the new replica {next}{}",
+                standby.unwrap_or_default()
+            ),
             reload: false,
         }
     }));
@@ -104,10 +117,15 @@ fn look(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiErro
 
 /// Returns the volumes that an app uses on a host. `after` is the cluster without it.
 fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<LostVolume> {
-    let lost = plan.pins.iter().filter(|(_, pinned)| *pinned == host);
-    let volumes = lost.map(|(name, _)| {
-        let other = after.volume_host(name).filter(|other| *other != host);
-        LostVolume { name: name.clone(), copy_on: other.map(|host| after.host_name(host)) }
+    let volumes = current_on(after, plan, host).into_iter().map(|name| {
+        let other = after.volume_host(&name).filter(|other| *other != host);
+        let copies = after.state.standbys().flat_map(|(keeper, report)| {
+            let copies = report.copies.values();
+            let copies = copies.filter(|copy| copy.from == *host && copy.volumes.contains(&name));
+            copies.map(move |copy| (copy.at, keeper))
+        });
+        let standby_on = copies.max().map(|(_, keeper)| after.host_name(keeper));
+        LostVolume { name, copy_on: other.map(|host| after.host_name(host)), standby_on }
     });
     volumes.collect()
 }
@@ -156,17 +174,24 @@ fn refuse(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
         return Err(ApiError::user(format!("host `{name}` is alive"))
             .hint("stop muster on it first, or use `--force`, which also removes its containers"));
     }
+    let standby = volumes.iter().find_map(|one| Some((&one.name, one.standby_on.as_ref()?)));
+    if let Some((volume, host)) = standby {
+        let words =
+            format!("host `{name}` has the data of `{volume}`, and `{host}` a standby copy");
+        return Err(ApiError::user(words)
+            .hint(format!("continue with the copy first: `muster volume promote {volume}`")));
+    }
     // Without any copy, a service would start with an empty volume, so name that one first.
     let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());
     match volume {
         None => Ok(()),
-        Some(LostVolume { name: volume, copy_on: None }) => {
+        Some(LostVolume { name: volume, copy_on: None, .. }) => {
             Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`")).hint(
                 "bring the host back to save the data, or use `--force` to start with empty \
                  volumes",
             ))
         }
-        Some(LostVolume { name: volume, copy_on: Some(host) }) => {
+        Some(LostVolume { name: volume, copy_on: Some(host), .. }) => {
             let words = format!(
                 "host `{name}` has the data of `{volume}`; the volume of that name on `{host}` is \
                  another one and may be out of date"
@@ -239,9 +264,12 @@ mod tests {
         let (name, on) = plan.pins.first_key_value().expect("it has a volume");
         let other = if *on == host(1) { 2 } else { 1 };
         let found = |cluster: &Cluster| cluster.look(|view| lost_volumes(view, &plan, on));
-        assert_eq!(found(&cluster), [LostVolume { name: name.clone(), copy_on: None }]);
+        assert_eq!(
+            found(&cluster),
+            [LostVolume { name: name.clone(), copy_on: None, standby_on: None }]
+        );
         cluster.change(other, |facts| _ = facts.volumes.insert(name.clone()));
         let copy_on = Some(cluster.look(|view| view.host_name(&host(other))));
-        assert_eq!(found(&cluster), [LostVolume { name: name.clone(), copy_on }]);
+        assert_eq!(found(&cluster), [LostVolume { name: name.clone(), copy_on, standby_on: None }]);
     }
 }

@@ -40,6 +40,8 @@ pub(super) enum Request {
     CheckAddresses(BTreeSet<IpAddr>),
     /// Returns whether the host has this image. Checks the engine, as the image may be new.
     CheckImage(String),
+    /// Copies an image that only the requester has. The response is [`Answer::ImageHere`].
+    KeepImage(String),
     /// Returns the host's clock.
     Clock,
     /// Sends a new authority, which the host adopts unless its own takes precedence.
@@ -102,6 +104,13 @@ pub(super) enum Request {
         /// The host with the copy.
         host: HostId,
     },
+    /// Puts data that was set aside back into its volume on the receiver.
+    RecoverVolume {
+        /// Docker name of the volume with the data.
+        name: String,
+        /// The host that has it.
+        from: HostId,
+    },
     /// Answers a challenge of a certificate authority.
     Challenge {
         /// The challenge.
@@ -150,6 +159,7 @@ impl Request {
             Self::CheckPorts(_) => "check ports",
             Self::CheckAddresses(_) => "check addresses",
             Self::CheckImage(_) => "check image",
+            Self::KeepImage(_) => "keep image",
             Self::Clock => "clock",
             Self::Authority(_) => "authority",
             Self::Stats(_) => "stats",
@@ -167,6 +177,7 @@ impl Request {
             Self::RestoreVolumes(_) => "restore volumes",
             Self::Restoring { .. } => "restoring",
             Self::Promote { .. } => "promote volume",
+            Self::RecoverVolume { .. } => "recover volume",
             Self::Challenge { .. } => "challenge",
             Self::TestChannel(_) => "test channel",
             Self::Failures => "failures",
@@ -220,7 +231,7 @@ pub(super) enum Answer {
     Restored,
     /// To [`Request::TryRepository`], [`Request::BackingUp`] and [`Request::Restoring`]: whether the host may go on.
     GoOn(bool),
-    /// To [`Request::Promote`].
+    /// To [`Request::Promote`] and [`Request::RecoverVolume`].
     Promoted,
     /// To [`Request::Challenge`], once the ingress applies it.
     Challenged,

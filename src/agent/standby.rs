@@ -13,5 +13,5 @@ pub(super) mod serving;
 pub(super) mod takeover;
 
 pub(super) use self::age::age;
-pub(super) use self::copies::{FORMER, name_of};
+pub(super) use self::copies::name_of;
 pub(super) use self::promotion::advice;

@@ -23,6 +23,7 @@ use super::handle::Agent;
 use super::images::ImageFetcher;
 use super::images::cleanup::{self, ManagedImages};
 use super::images::rate::RateLimit;
+use super::images::spares;
 use super::inbox::Inbox;
 use super::ingress::Ingress;
 use super::logs::archive::Archive;
@@ -34,7 +35,7 @@ use super::standby::pauses::Pauses;
 use super::trends::sampler;
 use super::trends::shared::SharedTrends;
 use super::volume_backups::together::Together;
-use super::volumes::Mover;
+use super::volumes::{Mover, arrivals, expiry};
 use super::{
     alerts, authority, certificates, dashboard, git_deploys, location, log_sinks, observer, paths,
     provider, removal, renewal, renumber, resolver, scaling, standby, volume_backups,
@@ -145,6 +146,9 @@ pub(super) fn start<E: Engine>(
     };
     let life = (agent.end.clone(), agent.panics.is_any());
     let core = driver::start(core, clock, store.clone(), events.reporter(), hands, life);
+    if let Some(frozen) = volume_backups::swap::interrupted(&agent.config.data_dir) {
+        core.first_event(frozen);
+    }
     let (told, _) = watch::channel(facts.clone());
     let eyes = Eyes {
         engine: Arc::clone(&agent.engine),
@@ -238,9 +242,12 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_until_stop("authority", handing);
     let backups = volume_backups::rounds::run(agent.clone(), Arc::clone(&cluster));
     supervisor.spawn_until_stop("backups", backups);
+    supervisor.spawn_until_stop("spare images", spares::run(agent.clone(), Arc::clone(&cluster)));
     let certificates = certificates::rounds::run(agent.clone(), Arc::clone(&cluster));
     supervisor.spawn_until_stop("certificates", certificates);
     supervisor.spawn_until_stop("standby copies", standby::rounds::run(Arc::clone(&cluster)));
+    supervisor.spawn_until_stop("volume moves", arrivals::run(Arc::clone(&cluster)));
+    supervisor.spawn_until_stop("old data", expiry::run(Arc::clone(&cluster)));
     supervisor.spawn_until_stop("alerts", alerts::rounds::run(agent.clone(), Arc::clone(&cluster)));
     let forwarding = log_sinks::forward::run(Arc::clone(&cluster), agent.config.data_dir.clone());
     supervisor.spawn_until_stop("log sinks", forwarding);

@@ -145,8 +145,9 @@ impl<E: Engine> Agent<E> {
                 });
             }
             Ok(Header::Volume { name, last }) => {
+                let cluster = Arc::clone(cluster);
                 supervisor.spawn_until_stop("volume-out", async move {
-                    volumes::serve(&*engine, (&name, last), send, receive).await;
+                    volumes::serving::serve(&cluster, from, (&name, last), send, receive).await;
                 });
             }
             Ok(Header::Pause { volumes }) => {

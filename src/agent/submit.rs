@@ -102,7 +102,7 @@ impl<E: Engine> Agent<E> {
         if let Some(refusal) = refusals.into_iter().chain(found.refusals()).next() {
             return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
         }
-        (request.revision, request.located) = (found.revision, true);
+        (request.revision, request.located) = (found.0.revision, true);
         if request.revision.origin.host.as_str().is_empty() {
             let mut revision = opened(&request.revision)?;
             revision.origin.host = cluster.host.clone();
@@ -151,16 +151,16 @@ impl<E: Engine> Agent<E> {
             self.refusals(cluster, &revision),
         )?;
         let refusals = missing.into_iter().chain(refusals).chain(found.refusals()).collect();
-        let known = self.with_platforms(cluster, &found.revision).await?;
-        let revision = known.map_or_else(|| opened(&found.revision), Ok)?;
+        let known = self.with_platforms(cluster, &found.0.revision).await?;
+        let revision = known.map_or_else(|| opened(&found.0.revision), Ok)?;
         let wall = cluster.core.now().wall;
         let is_member = asker.member().is_some();
         let shown = move |core: &Core| {
             let preview = preview::shown(core, revision, query.retry, wall)?;
             let mut preview = found.explain(preview);
-            preview.notes.extend(standby::advice(&core.view(), &found.revision, wall));
+            preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
             if !is_member {
-                preview.notes.extend(handover::advice(&core.view(), &found.revision));
+                preview.notes.extend(handover::advice(&core.view(), &found.0.revision));
             }
             Ok(PlanPreview { refusals, ..preview })
         };
@@ -235,7 +235,7 @@ impl<E: Engine> Agent<E> {
             if let Some(refusal) = found.refusals().next() {
                 return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
             }
-            request.revision = found.revision;
+            request.revision = found.0.revision;
         }
         self.submit_here(cluster, by, request).await
     }

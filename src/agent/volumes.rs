@@ -3,33 +3,43 @@
 //! name. So that volume is always complete.
 
 mod admin;
+pub(super) mod arrivals;
+pub(super) mod aside;
+pub(super) mod expiry;
+mod recovery;
+pub(super) mod serving;
+pub(super) mod size;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use muster_sync::{Pass, Progress as Copied};
-use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
 
+use self::aside::{Reason, set_aside};
+use self::size::allocated;
+use super::core_handle::CoreHandle;
 use super::progress::Progress;
 use super::rpc::{Header, encode};
 use crate::docker::{CreateVolume, Engine, VolumeInfo};
+use crate::doctor::space_of;
+use crate::logic::core::{Event, StandbyNews};
 use crate::logic::operation::Failure;
-use crate::model::{HostId, Reach, VolumeSpec};
+use crate::logic::volumes::moves;
+use crate::model::{HostId, Reach, VolumeSpec, WallSeconds};
 use crate::swarm::{RecvStream, SendStream, Transport};
 
-/// Suffix for the name of the temporary volume.
-const INCOMING: &str = ".incoming";
-/// Suffix for the name of the copy that a backup or restore uses.
-const SAVED: &str = ".backup";
-/// Maximum wait for another copy of a volume. A connection to a failed host times out sooner.
-const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for copying a volume.
+const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Maximum wait for an interrupted copy of a volume. A connection to a failed host times out sooner.
+pub(super) const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time to wait until the containers of a volume have stopped.
 pub(super) const STOP: Duration = Duration::from_secs(300);
 /// Polling interval for both.
@@ -81,26 +91,30 @@ impl<E: Engine> Mover<E> {
         }
     }
 
-    /// Like [`Self::turn`], but first waits for a copy in progress. One from a failed host ends with its connection.
+    /// Like [`Self::turn`], but first waits for a copy in progress.
     ///
     /// # Errors
     ///
     /// If it does not end in time.
-    pub(super) async fn wait_for_turn(&self, name: &str) -> Result<Turn<'_, E>, Failure> {
-        let deadline = Instant::now() + TURN_TIMEOUT;
+    pub(super) async fn wait_for_turn(
+        &self,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Turn<'_, E>, Failure> {
+        let deadline = Instant::now() + timeout;
         while self.busy().contains(name) && Instant::now() < deadline {
             tokio::time::sleep(LOOK).await;
         }
         self.turn(name)
     }
 
-    /// Returns true for the temporary volume of a copy in progress.
+    /// Returns true if a copy of a volume is in progress.
     pub(super) fn is_copying(&self, name: &str) -> bool {
-        let name = name.strip_suffix(INCOMING).or_else(|| name.strip_suffix(SAVED));
-        name.is_some_and(|name| self.busy().contains(name))
+        self.busy().contains(name)
     }
 
-    /// Copies a volume that containers on another host may still be using. With `replace`, updates an existing copy.
+    /// Copies a volume that containers on another host may still be using. If `replace` has the current time, an existing
+    /// copy is set aside.
     ///
     /// # Errors
     ///
@@ -110,29 +124,49 @@ impl<E: Engine> Mover<E> {
         &self,
         volume: &CreateVolume,
         from: &(HostId, SocketAddr),
-        replace: bool,
+        replace: Option<WallSeconds>,
     ) -> Result<Arc<Copied>, Failure> {
         let name = &volume.spec.name;
-        let _turn = self.turn(name)?;
-        let incoming = incoming(volume);
-        if let Some(old) = self.engine.volume(name).await? {
-            if !replace {
-                return Err(format!("this host already has a volume `{name}`").into());
-            }
-            if let Some(user) = self.engine.volume_users(name).await?.first() {
-                return Err(format!("container `{user}` uses volume `{name}` on this host").into());
-            }
-            // Start with the old copy, so that only the differences are transferred.
-            self.engine.remove_volume(&incoming.spec.name).await?;
-            let new = self.create(&incoming).await?;
-            rename(old.folder, new.folder).await?;
-            // Docker Compose may have created it.
-            self.engine.discard_volume(name).await?;
+        // A standby copy of the volume may be in the middle of an update.
+        let _turn = self.wait_for_turn(name, TURN_TIMEOUT).await?;
+        if self.engine.volume(name).await?.is_some() {
+            let now = replace.ok_or_else(|| format!("this host already has a volume `{name}`"))?;
+            self.replace(volume, now).await?;
         }
         let copied = Arc::new(Copied::default());
-        let folder = self.create(&incoming).await?.folder;
+        let folder = self.create_incoming(volume).await?;
         self.copy((name, folder), from, Pass::Early, &copied).await?;
         Ok(copied)
+    }
+
+    /// Sets the old copy of a volume aside, and starts the new one with its files, so that only the differences are
+    /// transferred.
+    async fn replace(&self, volume: &CreateVolume, now: WallSeconds) -> Result<(), Failure> {
+        let name = &volume.spec.name;
+        let all = self.engine.local_volumes(false).await?;
+        let Some(old) = all.into_iter().find(|one| one.name == *name) else { return Ok(()) };
+        if let Some(user) = old.containers.first() {
+            return Err(format!("container `{user}` uses volume `{name}` on this host").into());
+        }
+        let folder = find(&*self.engine, name).await?.folder;
+        let is_short =
+            move || Ok(space_of(&folder).is_some_and(|space| space.free < allocated(&folder)));
+        if blocking(is_short).await.map_err(|error| failed(&error))? {
+            return Err(format!(
+                "this host has no space to keep its old copy of `{name}`; remove that with `muster \
+                 volume rm --host HOST {name}`"
+            )
+            .into());
+        }
+        self.remove_incoming(volume).await?;
+        let new = self.create_incoming(volume).await?;
+        let Some(old) = set_aside(&*self.engine, name, Reason::Replaced, now).await? else {
+            return Ok(());
+        };
+        let copy = move || {
+            muster_sync::copy(&old, &new, Pass::Early, &Copied::default(), UnixStream::pair()?)
+        };
+        blocking(copy).await.map_err(|error| failed(&error))
     }
 
     /// Copies the remaining changes of a volume that moves to this host, unless it is already here. No container may be
@@ -145,44 +179,45 @@ impl<E: Engine> Mover<E> {
         &self,
         volume: &CreateVolume,
         from: &(HostId, SocketAddr),
-        progress: &Progress,
+        core: &CoreHandle,
+        progress: Option<&Progress>,
     ) -> Result<(), Failure> {
         if volume.spec.reach() != Reach::Host || volume.spec.bound_path().is_some() {
             return Ok(());
         }
         let name = &volume.spec.name;
-        let _turn = self.turn(name)?;
-        let incoming = incoming(volume);
-        let copy = self.engine.volume(&incoming.spec.name).await?;
-        let is_begun = match copy {
-            Some(copy) => tokio::fs::try_exists(&copy.folder).await.unwrap_or(true),
-            None => false,
-        };
-        if is_begun || self.engine.volume(name).await?.is_none() {
-            let copied = Arc::new(Copied::default());
-            let folder = self.create(&incoming).await?.folder;
-            let copy = self.copy((name, folder.clone()), from, Pass::Last, &copied);
-            tokio::pin!(copy);
-            let mut report = tokio::time::interval(REPORT);
-            loop {
-                // Both branches are cancel-safe: the copy is only pinned here.
-                tokio::select! {
-                    result = &mut copy => break result?,
-                    _ = report.tick() => progress.tell_received(words(name, &copied)).await,
-                }
-            }
-            self.install(volume, folder).await?;
-            tracing::info!(volume = name, host = %from.0, "moved a volume to this host");
-            return Ok(());
+        // Both the start of a container and `arrivals` get here.
+        let _turn = self.wait_for_turn(name, COPY_TIMEOUT).await?;
+        if !self.has_content(volume).await? && self.engine.volume(name).await?.is_some() {
+            return self.remove_incoming(volume).await;
         }
-        self.engine.remove_volume(&incoming.spec.name).await.map_err(Failure::from)
+        let copied = Arc::new(Copied::default());
+        let folder = self.create_incoming(volume).await?;
+        let copy = self.copy((name, folder.clone()), from, Pass::Last, &copied);
+        tokio::pin!(copy);
+        let mut report = tokio::time::interval(REPORT);
+        loop {
+            // Both branches are cancel-safe: the copy is only pinned here.
+            tokio::select! {
+                result = &mut copy => break result?,
+                _ = report.tick() => {}
+            }
+            if let Some(progress) = progress {
+                progress.tell_received(words(name, &copied)).await;
+            }
+        }
+        // First, so that no two hosts ever name each other for a complete volume.
+        note(core, StandbyNews::Arrived(name.clone())).await?;
+        self.install(volume, folder).await?;
+        tracing::info!(volume = name, host = %from.0, "moved a volume to this host");
+        Ok(())
     }
 
     /// Moves the complete content of the temporary volume to the actual one, and removes the temporary one.
     async fn install(&self, volume: &CreateVolume, content: PathBuf) -> Result<(), Failure> {
         self.engine.ensure_volume(volume).await?;
-        rename(content, self.find(&volume.spec.name).await?.folder).await?;
-        self.engine.remove_volume(&incoming(volume).spec.name).await.map_err(Failure::from)
+        rename(content, find(&*self.engine, &volume.spec.name).await?.folder).await?;
+        self.remove_incoming(volume).await
     }
 
     /// Creates a volume with the files that `write` puts into its folder. Until they are complete, they are in the
@@ -198,39 +233,63 @@ impl<E: Engine> Mover<E> {
     ) -> Result<(), Failure> {
         let name = &volume.spec.name;
         let _turn = self.turn(name)?;
-        let incoming = incoming(volume);
         if self.engine.volume(name).await?.is_some() {
-            let begun = self.engine.volume(&incoming.spec.name).await?;
-            if !begun.is_some_and(|begun| begun.folder.is_dir()) {
+            let is_empty = aside::is_empty(&find(&*self.engine, name).await?.folder).await?;
+            if !is_empty || !self.has_content(volume).await? {
                 return Err(format!("this host already has a volume `{name}`").into());
             }
             // The agent was stopped before it could move the files there.
             self.engine.remove_volume(name).await?;
         }
-        self.engine.remove_volume(&incoming.spec.name).await?;
-        let folder = self.create(&incoming).await?.folder;
+        self.remove_incoming(volume).await?;
+        let folder = self.create_incoming(volume).await?;
         let place = folder.clone();
-        let written = tokio::task::spawn_blocking(move || write(&place)).await;
-        let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
-        if let Err(error) = written {
-            self.engine.remove_volume(&incoming.spec.name).await?;
+        if let Err(error) = blocking(move || write(&place)).await {
+            self.remove_incoming(volume).await?;
             return Err(failed(&error));
         }
         self.install(volume, folder).await
     }
 
-    /// Creates a volume if it does not exist, and its folder.
-    async fn create(&self, volume: &CreateVolume) -> Result<VolumeInfo, Failure> {
-        self.engine.ensure_volume(volume).await?;
-        let found = self.find(&volume.spec.name).await?;
-        tokio::fs::create_dir_all(&found.folder).await.map_err(|error| failed(&error))?;
-        Ok(found)
+    /// Returns the temporary volume of a copy. A volume of the user with that name has other labels, and does not count.
+    async fn begun(&self, volume: &CreateVolume) -> Result<Option<VolumeInfo>, Failure> {
+        let name = moves::incoming(&volume.spec.name);
+        let all = self.engine.volumes().await?;
+        match all
+            .iter()
+            .any(|one| one.name == name && one.app == volume.app && one.key == volume.key)
+        {
+            true => Ok(self.engine.volume(&name).await?),
+            false => Ok(None),
+        }
     }
 
-    async fn find(&self, name: &str) -> Result<VolumeInfo, Failure> {
-        let found = self.engine.volume(name).await?;
-        let found = found.filter(|found| found.folder.is_absolute());
-        found.ok_or_else(|| format!("volume `{name}` has no folder on this host").into())
+    /// Returns true if there is a temporary volume whose content has not moved to the actual one yet.
+    async fn has_content(&self, volume: &CreateVolume) -> Result<bool, Failure> {
+        let Some(copy) = self.begun(volume).await? else { return Ok(false) };
+        tokio::fs::try_exists(&copy.folder).await.map_err(|error| failed(&error))
+    }
+
+    /// Creates the temporary volume of a copy if it does not exist. Returns its folder.
+    async fn create_incoming(&self, volume: &CreateVolume) -> Result<PathBuf, Failure> {
+        let name = moves::incoming(&volume.spec.name);
+        let spec = VolumeSpec { name: name.clone(), ..volume.spec.clone() };
+        self.engine.ensure_volume(&CreateVolume { spec, ..volume.clone() }).await?;
+        if self.begun(volume).await?.is_none() {
+            return Err(
+                format!("the copy needs the name `{name}`, but another volume has it").into()
+            );
+        }
+        let folder = find(&*self.engine, &name).await?.folder;
+        tokio::fs::create_dir_all(&folder).await.map_err(|error| failed(&error))?;
+        Ok(folder)
+    }
+
+    async fn remove_incoming(&self, volume: &CreateVolume) -> Result<(), Failure> {
+        if self.begun(volume).await?.is_some() {
+            self.engine.remove_volume(&moves::incoming(&volume.spec.name)).await?;
+        }
+        Ok(())
     }
 
     /// Opens the content of a volume on another host.
@@ -257,21 +316,21 @@ impl<E: Engine> Mover<E> {
         let link = self.open(name, host, pass).await?;
         let copied = Arc::clone(copied);
         let copy = move || muster_sync::receive(&folder, pass, link, &copied);
-        let result = tokio::task::spawn_blocking(copy).await;
-        let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
-        result.map_err(|error| format!("cannot copy volume `{name}`: {error}").into())
+        blocking(copy).await.map_err(|error| format!("cannot copy volume `{name}`: {error}").into())
     }
 }
 
-/// Returns the temporary volume for a copy.
-fn incoming(volume: &CreateVolume) -> CreateVolume {
-    let name = format!("{}{INCOMING}", volume.spec.name);
-    CreateVolume { spec: VolumeSpec { name, ..volume.spec.clone() }, ..volume.clone() }
+/// Returns a volume that has a folder on this host.
+pub(super) async fn find<E: Engine>(engine: &E, name: &str) -> Result<VolumeInfo, Failure> {
+    let found = engine.volume(name).await?.filter(|found| found.folder.is_absolute());
+    found.ok_or_else(|| format!("volume `{name}` has no folder on this host").into())
 }
 
-/// Returns the name of the temporary volume for a backup or restore.
-pub(super) fn saved(name: &str) -> String {
-    format!("{name}{SAVED}")
+/// Accesses the disk in a thread of its own.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 /// Describes the progress for users.
@@ -289,62 +348,20 @@ fn failed(error: &io::Error) -> Failure {
 pub(super) async fn rename(from: PathBuf, to: PathBuf) -> Result<(), Failure> {
     let rename = move || {
         std::fs::rename(&from, &to)?;
-        let parents = [from.parent(), to.parent()];
-        // The new names must be on disk before a container writes to the volume.
-        parents.into_iter().flatten().try_for_each(|folder| std::fs::File::open(folder)?.sync_all())
+        sync_parents([&from, &to])
     };
-    let result = tokio::task::spawn_blocking(rename).await;
-    let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
-    result.map_err(|error| failed(&error))
+    blocking(rename).await.map_err(|error| failed(&error))
 }
 
-/// Sends a volume to another host. If `last` is set, first waits until no container is using it.
-pub(super) async fn serve<E: Engine>(
-    engine: &E,
-    (name, last): (&str, bool),
-    mut to: SendStream,
-    from: RecvStream,
-) {
-    let folder = folder(engine, name, last).await;
-    let sent = match folder {
-        Ok(folder) => {
-            let (from, to) = (SyncIoBridge::new(from), SyncIoBridge::new(to));
-            let pass = if last { Pass::Last } else { Pass::Early };
-            let send = move || send(&folder, pass, from, to);
-            tokio::task::spawn_blocking(send).await.unwrap_or_else(|e| Err(io::Error::other(e)))
-        }
-        Err(reason) => {
-            let mut message = Vec::new();
-            muster_sync::refuse(&mut message, reason).expect("a vector accepts everything");
-            match to.write_all(&message).await {
-                Ok(()) => to.shutdown().await,
-                Err(error) => Err(error),
-            }
-        }
-    };
-    if let Err(error) = sent {
-        tracing::info!(volume = name, %error, "cannot send a volume to another host");
-    }
+/// Writes the names of renamed folders to the disk, which must happen before a container writes to them.
+fn sync_parents(folders: [&Path; 2]) -> io::Result<()> {
+    let mut parents = folders.into_iter().filter_map(Path::parent);
+    parents.try_for_each(|folder| std::fs::File::open(folder)?.sync_all())
 }
 
-fn send(
-    folder: &Path,
-    pass: Pass,
-    from: SyncIoBridge<RecvStream>,
-    mut to: SyncIoBridge<SendStream>,
-) -> io::Result<()> {
-    muster_sync::send(folder, pass, from, &mut to)?;
-    to.shutdown()
-}
-
-/// Returns the folder of a volume.
-async fn folder<E: Engine>(engine: &E, name: &str, last: bool) -> Result<PathBuf, String> {
-    if last {
-        await_release(engine, name, STOP).await?;
-    }
-    let volume = engine.volume(name).await.map_err(|error| error.sentence())?;
-    let folder = volume.map(|volume| volume.folder).filter(|folder| folder.is_absolute());
-    folder.ok_or_else(|| "the host has no such volume".to_owned())
+/// Returns once the core has written the news to the disk.
+async fn note(core: &CoreHandle, news: StandbyNews) -> Result<(), String> {
+    core.keep(Event::Standby(Box::new(news))).await.map_err(|error| error.message)
 }
 
 /// Waits until all containers that use a volume have stopped.

@@ -133,7 +133,7 @@ pub enum HappeningKind {
     HostDead,
     /// A host has been dead for so long that its replicas are moved to other hosts.
     HostGone,
-    /// A host was drained, activated or labelled.
+    /// A host was drained, activated or labelled, or has deleted data that it had set aside.
     HostChanged,
     /// The provider decided to add or remove hosts.
     FleetDecided,

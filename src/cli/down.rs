@@ -1,14 +1,14 @@
 //! `muster down`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::apply::{self, Wait, apply};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::lifecycle::{self, Change, existing};
-use super::{Context, args, project, show};
-use crate::api::SubmitRequest;
+use super::{Context, args, project, show, volume};
+use crate::api::{ClusterVolumes, SubmitRequest, VolumeView};
 use crate::model::{AppName, Held, Intent, Revision};
 
 /// Remove an app with its containers and networks
@@ -101,7 +101,11 @@ pub(super) async fn remove(
         context.printer.say(&format!("keeping {volumes}; remove volumes with `muster down -v`"));
     }
     let request = SubmitRequest::new(revision, Some(expected), "down");
+    let begun = Instant::now();
     let applied = apply(context, &client, request, wait).await?;
+    if let (Wait::UpTo(timeout), true) = (wait, volumes && applied.submitted.changed) {
+        await_deletion(app, begun + timeout, context).await?;
+    }
     if context.json {
         context.printer.json(&applied)?;
     }
@@ -114,6 +118,40 @@ pub(super) async fn remove(
         context.printer.say(&format!("app `{app}` was already removed"));
     }
     Ok(Outcome::Done)
+}
+
+/// Waits until the hosts have deleted the volumes of an app, and names those that stay.
+async fn await_deletion(
+    app: &AppName,
+    deadline: Instant,
+    context: &Context,
+) -> Result<(), CliError> {
+    let client = context.client();
+    let removal = client.revision(app).await?;
+    let left = |all: &ClusterVolumes| -> Vec<(String, VolumeView)> {
+        let all = all.hosts.iter().flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
+        let ours = all.filter(|(_, VolumeView { volume, .. })| {
+            volume.app.as_ref() == Some(app) && !removal.volumes.contains_key(&volume.name)
+        });
+        ours.map(|(host, view)| (host.clone(), view.clone())).collect()
+    };
+    let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| view.needed().is_some());
+    let all = volume::poll(&client, deadline, is_done).await?;
+    for (host, view) in left(&all) {
+        let name = &view.volume.name;
+        let Some(reason) = view.needed() else {
+            return Err(CliError::user(format!("volume `{name}` is still on host `{host}`"))
+                .hint(format!("remove it with `muster volume rm {name}`")));
+        };
+        context.printer.warn(&format!("volume `{name}` stays on host `{host}`: {reason}"));
+    }
+    for silent in &all.silent {
+        let host = &silent.host;
+        context
+            .printer
+            .warn(&format!("host `{host}` does not respond; it removes its volumes later"));
+    }
+    Ok(())
 }
 
 /// Returns the number of volumes that are kept.

@@ -4,12 +4,18 @@ mod moved;
 pub(super) mod moving;
 mod promote;
 
+use std::time::{Duration, Instant};
+
 use super::errors::{CliError, Outcome};
 use super::reopen::say_silent;
 use super::show::{self, Column};
 use super::{Context, printer, terminal};
-use crate::api::{RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
+use crate::api::client::Client;
+use crate::api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
 use crate::model::AppName;
+
+/// Longest pause between two listings of volumes, for which Docker reads all their files.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Manage volumes on all hosts
 #[derive(Debug, clap::Args)]
@@ -62,6 +68,27 @@ pub(super) async fn run(args: VolumeArgs, context: &Context) -> Result<Outcome, 
         }
         VolumeCommand::Mv(args) => moving::run(args, context).await,
         VolumeCommand::Promote(args) => promote::run(args, context).await,
+    }
+}
+
+/// Lists the volumes of all hosts until they satisfy a condition or the time is over. Returns the last listing.
+///
+/// # Errors
+///
+/// If the agent does not respond.
+pub(super) async fn poll(
+    client: &Client,
+    deadline: Instant,
+    is_done: impl Fn(&ClusterVolumes) -> bool,
+) -> Result<ClusterVolumes, CliError> {
+    let mut pause = Duration::from_millis(100);
+    loop {
+        let all = client.volumes().await?;
+        if is_done(&all) || Instant::now() >= deadline {
+            return Ok(all);
+        }
+        tokio::time::sleep(pause).await;
+        pause = POLL_INTERVAL_MAX.min(pause * 2);
     }
 }
 

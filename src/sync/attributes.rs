@@ -14,7 +14,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::Name;
+use crate::name::Name;
 
 /// Two changes within this number of seconds may get the same timestamp.
 const TICK: u64 = 2;

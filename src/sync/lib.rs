@@ -23,6 +23,7 @@ mod draft;
 mod files;
 mod index;
 mod journal;
+mod name;
 mod pass;
 mod receive;
 mod record;

@@ -86,7 +86,9 @@ mod volumes {
     mod copier;
     mod data;
     pub(crate) mod moves;
+    mod orders;
     mod repositories;
+    mod shares;
     pub(crate) mod snapshots;
     mod standby;
 }

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use muster::agent::requests::{container, networks, volumes};
 use muster::docker::EngineError;
-use muster::logic::core::{Event, StandbyNews};
+use muster::logic::core::Event;
 use muster::logic::health::{Answer, Probe};
-use muster::logic::operation::{
-    Continue, Failure, Observation, Operation, OperationId, RunReplica,
-};
+use muster::logic::operation::{Failure, Observation, Operation, OperationId, RunReplica};
 use muster::logic::vertical::fits;
 use muster::model::{AppName, ContainerState, Farewell, Hook, HostFacts, Phase};
 
@@ -35,7 +33,7 @@ const RESYNC: Duration = Duration::from_secs(5);
 const MAKE: Duration = Duration::from_millis(350);
 
 fn words(error: EngineError) -> Failure {
-    Failure { no_room: error.is_for_want_of_room(), reason: error.to_string() }
+    Failure { no_room: error.is_for_want_of_room(), ..Failure::from(error.to_string()) }
 }
 
 /// Runs the commands after a start, as far as they pass.
@@ -144,7 +142,11 @@ impl World {
                 (Duration::from_millis(20), Then::Finish(result))
             }
             Operation::RemoveVolume { name } => {
-                let result = host.engine.remove_volume(&name).map_err(words);
+                let result = self.delete_volume(index, &name).map(drop).map_err(words);
+                (Duration::from_millis(20), Then::Finish(result))
+            }
+            Operation::SetVolumeAside { name, .. } => {
+                let result = self.set_aside(index, &name).map_err(words);
                 (Duration::from_millis(20), Then::Finish(result))
             }
         };
@@ -156,15 +158,11 @@ impl World {
     pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Then) {
         self.dirty = true;
         let now = self.now;
-        let continues = match &then {
-            Then::Run(run) => run.continues.clone(),
-            Then::Finish(_) | Then::Remove(_) | Then::Start(_) | Then::Stop(..) => Vec::new(),
+        let fetched = match &then {
+            Then::Run(run) => self.fetch_data(index, run),
+            Then::Finish(_) | Then::Remove(_) | Then::Start(_) | Then::Stop(..) => Ok(()),
         };
-        for Continue { volumes, number, .. } in continues {
-            let names = volumes.into_values().map(|volume| volume.name).collect();
-            let news = StandbyNews::TookOver(names, number);
-            self.event(index, Event::Standby(Box::new(news)));
-        }
+        let then = if fetched.is_ok() { then } else { Then::Finish(fetched) };
         let engine = &mut self.hosts[index].engine;
         engine.tick(now);
         let result = match then {

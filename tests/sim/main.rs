@@ -14,6 +14,7 @@ mod apps;
 mod balance;
 mod checks;
 mod cuts;
+mod data;
 mod disk;
 mod faults;
 mod field;
@@ -42,6 +43,7 @@ mod run;
 mod scale;
 mod scaling;
 mod scenario;
+mod shares;
 mod sizes;
 mod standby;
 mod stored;
@@ -183,8 +185,40 @@ fn no_two_hosts_write_to_a_volume_with_copies_whatever_fails() {
 }
 
 #[test]
+fn no_order_of_commands_and_faults_loses_a_confirmed_write() {
+    let first = number("MUSTER_SIM_SEED").unwrap_or(1);
+    data::explore(first..first + number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS));
+}
+
+#[test]
+fn orders_of_commands_that_once_lost_data_lose_none() {
+    data::replay_regressions();
+}
+
+#[test]
 fn with_two_hosts_a_copy_takes_over_on_request() {
     runs("standby_promoted", standby::promoted, &[2]);
+}
+
+#[test]
+fn a_single_writer_on_a_file_server_only_fails_over_once_it_has_stopped() {
+    runs("shares_failures", shares::failures, &[3, 4, 5]);
+}
+
+#[test]
+#[should_panic(expected = "the share is written on")]
+fn a_second_writer_on_a_file_server_is_noticed() {
+    shares::unfenced(&mut run::Run::begin(1, 3));
+}
+
+#[test]
+fn with_two_hosts_a_single_writer_fails_over_on_request() {
+    runs("shares_two_hosts", shares::two_hosts, &[2]);
+}
+
+#[test]
+fn no_two_containers_write_to_a_file_server_whatever_fails() {
+    runs_of(EACH, SEEDS, "shares_chaos", shares::chaos, &[2, 3, 4, 5]);
 }
 
 #[test]

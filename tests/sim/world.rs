@@ -24,6 +24,7 @@ use muster::model::{
     Revision, RevisionId, RolloutOrder, SealedRevision, StoreWrite, WallSeconds,
 };
 
+use crate::data::contents::Contents;
 use crate::disk::Disk;
 use crate::fleet::Cloud;
 use crate::hands::Then;
@@ -111,6 +112,8 @@ pub(crate) struct World {
     pub(crate) rng: Rng,
     pub(crate) pool: Ipv4Net,
     pub(crate) met: Met,
+    /// What the volumes contain.
+    pub(crate) contents: Contents,
     /// Where machines come from.
     pub(crate) cloud: Cloud,
     /// Something was done to an engine since the invariants were last checked.
@@ -181,6 +184,7 @@ impl World {
             wires: Wires::default(),
             pool,
             met: Met::default(),
+            contents: Contents::default(),
             cloud: Cloud::default(),
             dirty: false,
             acknowledged: Vec::new(),
@@ -613,7 +617,7 @@ impl World {
         self.submit_to_coordinator(at, revision, Some(seen.id()), "up")
     }
 
-    fn submit_to_coordinator(
+    pub(crate) fn submit_to_coordinator(
         &mut self,
         at: usize,
         revision: Revision,
@@ -631,7 +635,7 @@ impl World {
             expected: seen,
             retry: command == "up",
             order: self.order.as_ref(),
-            ..Wish::new(&self.hosts[at].id, command, WallSeconds(WALL))
+            ..Wish::new(&self.hosts[at].id, command, revision.origin.at.max(WallSeconds(WALL)))
         };
         let next = match next_revision(core.state(), revision, &wish) {
             Ok(Some(next)) => SealedRevision::new(next),

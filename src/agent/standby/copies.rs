@@ -11,8 +11,6 @@ use crate::model::{StandbyCopy, VolumeSpec};
 const SUFFIX: &str = ".standby";
 /// Key of these volumes. No Compose file can have it.
 pub(super) const KEY: &str = "muster:standby";
-/// The app in the labels of volumes that were put aside. No app can have this name.
-pub(in crate::agent) const FORMER: &str = "muster.former";
 /// Folder with the journal.
 const JOURNAL: &str = "muster-journal";
 
@@ -36,8 +34,12 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Returns the place of a copy on this host, if there is one.
+    /// Returns the place of a copy on this host, if there is one. A volume of the user with its name does not count.
     pub(super) async fn find<E: Engine>(engine: &E, name: &str) -> Result<Option<Self>, String> {
+        let all = engine.volumes().await.map_err(|error| error.sentence())?;
+        if !all.iter().any(|one| one.name == volume_of(name) && one.key == KEY) {
+            return Ok(None);
+        }
         let found = engine.volume(&volume_of(name)).await.map_err(|error| error.sentence())?;
         let folder = found.map(|found| found.folder).filter(|folder| folder.is_absolute());
         Ok(folder.and_then(|root| Some(Self { journal: root.parent()?.join(JOURNAL), root })))
@@ -53,7 +55,9 @@ impl Place {
         let volume = CreateVolume { app: app.to_owned(), key: KEY.to_owned(), spec };
         engine.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
         let place = Self::find(engine, name).await?;
-        place.ok_or_else(|| format!("volume `{}` has no folder on this host", volume.spec.name))
+        place.ok_or_else(|| {
+            format!("the copy needs the name `{}`, but another volume has it", volume.spec.name)
+        })
     }
 
     /// Completes an interrupted update. Returns the state of the copy, or `None` if it was never complete.

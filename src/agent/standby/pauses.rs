@@ -20,7 +20,7 @@ pub(in crate::agent) struct Pauses {
     file: PathBuf,
     names: Mutex<BTreeSet<String>>,
     /// Only one host at a time copies volumes while services are paused.
-    pub(super) turn: Semaphore,
+    pub(in crate::agent) turn: Semaphore,
 }
 
 impl Pauses {

@@ -15,6 +15,7 @@ use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::logic::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::uses::other_user;
 use crate::model::{
     AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
 };
@@ -108,6 +109,12 @@ fn prepare(
         let words = format!("host `{former}` has volume `{name}`, and responds");
         return Err(ApiError::user(words)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));
+    }
+    if let Some(app) = other_user(view, &group.app, &group.volumes.keys().cloned().collect()) {
+        let words = format!("app `{app}` also uses volume `{name}`, and would keep the old data");
+        return Err(ApiError::user(words).hint(format!(
+            "run `muster down -p {app} --detach` first, and `muster up` afterwards"
+        )));
     }
     let named = |host: &&HostId| request.host.as_ref() == Some(&view.host_name(host));
     let on = view.hosts.keys().copied().find(named);

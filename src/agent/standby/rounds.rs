@@ -15,9 +15,10 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::copies::{KEY, Place, blocking, name_of};
-use super::takeover::{put_aside, remove_copy};
+use super::takeover::remove_copy;
 use crate::agent::cluster::Cluster;
 use crate::agent::rpc::{Header, PauseNote, encode};
+use crate::agent::volumes::aside::{Reason, set_aside, set_folder_aside};
 use crate::docker::Engine;
 use crate::doctor::space_of;
 use crate::logic::core::{Core, Event, StandbyNews};
@@ -68,7 +69,12 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
         let Ok(found) = cluster.core.look(move |core: &Core| work(&core.view(), now)).await else {
             return;
         };
-        let Work { orders, unneeded, former } = found;
+        let Work { orders, unneeded, orphaned, former } = found;
+        for name in orphaned.iter().filter(|name| due.get(*name) != Some(&None)) {
+            if let Err(reason) = cluster.set_copy_aside(name).await {
+                log(&reason);
+            }
+        }
         for name in unneeded.iter().filter(|name| due.get(*name) != Some(&None)) {
             if let Err(reason) = cluster.drop_copy(name).await {
                 log(&reason);
@@ -152,10 +158,28 @@ impl<E: Engine> Cluster<E> {
         self.note(StandbyNews::Removed(name.to_owned())).await
     }
 
+    /// Keeps the data of a copy whose original is lost, and makes way for a copy of the new volumes.
+    async fn set_copy_aside(&self, name: &str) -> Result<(), String> {
+        let (engine, now) = (&*self.engine, self.core.now().wall);
+        let turn = self.mover.turn(name).map_err(|failure| failure.reason)?;
+        if let Some(place) = Place::find(engine, name).await? {
+            for volume in place.complete().await?.iter().flat_map(|copy| &copy.volumes) {
+                let data = (volume.as_str(), place.root.join(volume));
+                let aside = set_folder_aside(engine, data, Reason::HostLost, now).await;
+                aside.map_err(|failure| failure.reason)?;
+            }
+        }
+        drop(turn);
+        self.drop_copy(name).await?;
+        self.observer.look().await;
+        Ok(())
+    }
+
     /// Puts aside a volume that has continued on another host.
     async fn give_up(&self, Former { spec, number, at }: Former) -> Result<(), String> {
         let _turn = self.mover.turn(&spec.name).map_err(|failure| failure.reason)?;
-        put_aside(&*self.engine, &spec.name, at).await.map_err(|failure| failure.reason)?;
+        let aside = set_aside(&*self.engine, &spec.name, Reason::Superseded, at).await;
+        aside.map_err(|failure| failure.reason)?;
         self.note(StandbyNews::TookOver([spec.name].into(), number)).await?;
         self.observer.look().await;
         Ok(())

@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::net::Shutdown;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::panic::AssertUnwindSafe;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
-use muster_sync::{Pass, Progress, below, path_of};
+use muster_sync::{Pass, Progress};
 use rustix::fs::syncfs;
 
 use super::temporary::Temporary;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
+use crate::agent::volumes::size::allocated;
 use crate::agent::volumes::{STOP, await_others};
 use crate::docker::Engine;
 use crate::doctor::space_of;
@@ -31,8 +31,6 @@ use crate::model::{ReplicaId, WallSeconds};
 const SMALL: u64 = 64_000_000;
 /// Maximum number of passes while services run.
 const ROUNDS: usize = 4;
-/// Unit of `st_blocks` in bytes.
-const BLOCK: u64 = 512;
 
 /// Returns the folder of a volume whose files are always there.
 pub(super) async fn folder<E: Engine>(engine: &E, name: &str) -> Result<PathBuf, String> {
@@ -125,32 +123,6 @@ async fn check_room(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
         )),
         Some(_) | None => Ok(()),
     }
-}
-
-/// Estimates the bytes that the files in a folder occupy. Docker's sizes would include holes. Skips what it cannot read,
-/// which the copy reports.
-fn allocated(root: &Path) -> u64 {
-    // Through open folders, because a path may be too long, and a container may replace a part of it with a link.
-    let list = |folder: io::Result<File>| {
-        let folder = folder.ok()?;
-        Some((std::fs::read_dir(path_of(&folder)).ok()?, folder))
-    };
-    let (mut open, mut total) = (Vec::from_iter(list(File::open(root))), 0);
-    while let Some((entries, folder)) = open.last_mut() {
-        let Some(Ok(entry)) = entries.next() else {
-            open.pop();
-            continue;
-        };
-        let Ok(found) = entry.metadata() else { continue };
-        // Each hard link to a file counts for a share of it.
-        let n_links = if found.is_dir() { 1 } else { found.nlink().max(1) };
-        total += found.blocks() * BLOCK / n_links;
-        if found.is_dir() {
-            let inner = list(below(folder, entry.file_name().as_ref()));
-            open.extend(inner);
-        }
-    }
-    total
 }
 
 /// Updates all copies. Returns the number of copied bytes.

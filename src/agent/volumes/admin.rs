@@ -1,16 +1,18 @@
 //! Lists, removes and copies volumes for users.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::{COPY_TIMEOUT, aside};
 use crate::agent::audit::Changed;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::rpc::{Answer, Request};
 use crate::agent::standby;
+use crate::agent::volume_backups::original_of;
 use crate::api::{
     ApiError, Asker, ClusterVolumes, CopyVolume, HostVolumes, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
@@ -19,26 +21,13 @@ use crate::docker::{CreateVolume, Engine};
 use crate::logic::core::Core;
 use crate::logic::plan::load_of_others;
 use crate::logic::schedule;
-use crate::model::{AppName, HostId, Intent, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
+use crate::logic::volumes::aside::Aside;
+use crate::logic::volumes::moves;
+use crate::logic::volumes::uses::{Use, uses};
+use crate::model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
 const ASK: Duration = Duration::from_secs(60);
-/// Timeout for copying a volume.
-const COPY: Duration = Duration::from_secs(24 * 3600);
-
-/// How apps use a volume.
-#[derive(Debug, Clone, Default)]
-struct Use {
-    /// Apps that need it.
-    apps: BTreeSet<AppName>,
-    /// The host with the copy that they use.
-    host: Option<HostId>,
-    /// See [`VolumeView::spare`].
-    is_spare: bool,
-}
-
-/// By the volume's name.
-type Needed = BTreeMap<String, Use>;
 
 #[async_trait]
 impl<E: Engine> Volumes for Agent<E> {
@@ -85,7 +74,10 @@ impl<E: Engine> Volumes for Agent<E> {
     ) -> Result<VolumePromoted, ApiError> {
         let cluster = self.cluster()?;
         let (what, dry_run) = (format!("volume promote {}", request.volume), request.dry_run);
-        let result = self.promote_volume_from_here(&cluster, request).await;
+        let result = match self.recover_from_here(&cluster, &request).await.transpose() {
+            Some(result) => result,
+            None => self.promote_volume_from_here(&cluster, request).await,
+        };
         if !dry_run {
             self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
         }
@@ -102,21 +94,26 @@ impl<E: Engine> Volumes for Agent<E> {
         if from == to {
             return Err(ApiError::user("`from` and `to` are the same host"));
         }
-        let find = move |core: &Core| {
-            let hosts = core.view().hosts;
-            [from, to].into_iter().find(|id| !hosts.contains_key(id))
+        let check = move |core: &Core| {
+            let view = core.view();
+            [from, to].iter().try_for_each(|id| match view.hosts.get(id) {
+                None => Err(ApiError::user(format!("no host has the id `{id}`"))
+                    .hint("use the ids that `muster nodes --json` shows")),
+                Some(host) if host.liveness == Liveness::Dead => {
+                    Err(ApiError::user(format!("host `{}` does not respond", host.facts.name))
+                        .hint("run `muster nodes` to see which hosts are alive"))
+                }
+                Some(_) => Ok(()),
+            })
         };
-        if let Some(unknown) = cluster.core.look(find).await? {
-            return Err(ApiError::user(format!("no host has the id `{unknown}`"))
-                .hint("use the ids that `muster nodes --json` shows"));
-        }
+        cluster.core.look(check).await??;
         let what = format!("copy volume {} of {}", request.key, request.app);
         let result = if request.to == cluster.host {
             self.copy_volume_here(&cluster, &request).await
         } else {
             let to = request.to.clone();
             let ask = Request::CopyVolume(Box::new(request));
-            match self.ask(&cluster, &to, &ask, COPY).await {
+            match self.ask(&cluster, &to, &ask, COPY_TIMEOUT).await {
                 Ok(Answer::VolumeCopied(copied)) => Ok(copied),
                 Ok(_) => Err(ApiError::cluster("unexpected type of response")),
                 Err(error) => Err(error.into()),
@@ -136,18 +133,19 @@ impl<E: Engine> Agent<E> {
         let volumes = self.engine.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
-        let look = move |core: &Core| (needed(core), names(core), copies(core, now));
+        let look = move |core: &Core| (uses(&core.view()), names(core), copies(core, now));
         let (needed, names, copies) = cluster.core.look(look).await?;
+        let asides = aside::list(&*self.engine).await;
+        let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
         let view = |volume: LocalVolume| {
-            let Use { apps, host, is_spare } =
+            let Use { apps, host, is_spare, .. } =
                 needed.get(&volume.name).cloned().unwrap_or_default();
             let elsewhere = host.filter(|host| *host != cluster.host);
             let used_on = elsewhere.map(|host| names.get(&host).cloned().unwrap_or_default());
             let spare = is_spare && apps.is_empty() && used_on.is_none();
-            let is_former = volume.app.as_ref().is_some_and(|app| app.as_str() == standby::FORMER);
-            let former = || "old data, replaced by a standby copy".to_owned();
+            let aside = asides.iter().find(|aside| aside.name() == volume.name);
             let copy = standby::name_of(&volume.name).and_then(|name| copies.get(name).cloned());
-            let about = copy.or_else(|| is_former.then(former));
+            let about = copy.or_else(|| aside.map(|aside| describe(aside, now)));
             VolumeView { volume, apps, used_on, spare, about }
         };
         Ok(volumes.into_iter().map(view).collect())
@@ -164,15 +162,18 @@ impl<E: Engine> Agent<E> {
             return Ok(Vec::new());
         }
         let mut removed = Vec::new();
+        let all = cluster.core.look(|core| uses(&core.view())).await?;
         for view in self.volumes_here(cluster).await? {
             let mut kept = view.needed();
             // Volumes that muster did not create may belong to Docker Compose or the user.
             let is_ours = view.volume.app.is_some() && !view.spare && view.about.is_none();
-            let is_unused = request.unused && kept.is_none() && is_ours;
+            let is_at_risk = all.get(&view.volume.name).is_some_and(|one| one.is_at_risk);
+            let is_unused = request.unused && kept.is_none() && is_ours && !is_at_risk;
             // Docker Compose may have created it, before muster took over the app.
             let is_old_copy = view.used_on.is_some();
             let LocalVolume { name: volume, size, .. } = view.volume;
-            if cluster.mover.is_copying(&volume) {
+            let original = moves::destination(&volume).or_else(|| original_of(&volume));
+            if original.is_some_and(|name| cluster.mover.is_copying(name)) {
                 kept = Some("it is being copied".to_owned());
             }
             if !is_unused && !request.names.contains(&volume) {
@@ -216,7 +217,10 @@ impl<E: Engine> Agent<E> {
         let from = from.ok_or_else(|| {
             ApiError::cluster(format!("host `{}` is not a known member", request.from))
         })?;
+        let replace = replace.then(|| cluster.core.now().wall);
         let copied = cluster.mover.prepare(&volume, &from, replace).await;
+        // Other hosts tell by the temporary volume that the move is in progress.
+        cluster.observer.look().await;
         let copied = copied.map_err(|failure| ApiError::cluster(failure.reason))?;
         let [size, sent] =
             [&copied.total, &copied.received].map(|bytes| bytes.load(Ordering::Relaxed));
@@ -244,38 +248,13 @@ fn accept(core: &Core, app: &AppName, key: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns how running apps use volumes on this host.
-fn needed(core: &Core) -> Needed {
-    let (state, view) = (core.state(), core.view());
-    // During a move, the previous host still has the only complete copy.
-    let has = |host: &&HostId, name: &str| {
-        view.hosts.get(*host).is_some_and(|host| host.facts.volumes.contains(name))
-    };
-    let here = view.hosts.get(core.me()).map(|host| (core.me(), host.facts));
-    let mut needed = Needed::new();
-    for app in state.apps() {
-        let pins = state.plan(app).map(|plan| &plan.pins);
-        let winner = state.winner(app).filter(|winner| winner.intent == Intent::Run);
-        let Some(winner) = winner else { continue };
-        for key in winner.volumes.keys() {
-            let current = winner.volume_names(key, 0, here);
-            // Each replica with a volume of its own has an entry there, so none had a higher number.
-            let most = pins.map_or(0, |pins| u32::try_from(pins.len()).unwrap_or(u32::MAX));
-            for name in winner.volume_names(key, most, here) {
-                let pinned = pins.and_then(|pins| pins.get(&name));
-                let (is_current, is_known) = (current.contains(&name), pinned.is_some());
-                if !is_current && !is_known {
-                    continue;
-                }
-                let pinned = pinned.filter(|host| has(host, &name)).cloned();
-                let Use { apps, host, is_spare } = needed.entry(name).or_default();
-                apps.extend(is_current.then(|| app.clone()));
-                *is_spare |= !is_current;
-                *host = host.take().or(pinned);
-            }
-        }
+/// Describes data that was set aside.
+fn describe(aside: &Aside, now: WallSeconds) -> String {
+    let what = aside.reason.describe();
+    match aside.expires() {
+        Some(at) => format!("{what}; deleted in {}", standby::age(at.0.saturating_sub(now.0))),
+        None => what.to_owned(),
     }
-    needed
 }
 
 /// Describes the standby copies of this host, by name.

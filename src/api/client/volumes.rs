@@ -42,7 +42,7 @@ impl Client {
         &self,
         request: &PromoteVolume,
     ) -> Result<VolumePromoted, ClientError> {
-        self.post("/v1/volumes/promote", request, WORK).await
+        self.post("/v1/volumes/promote", request, COPY).await
     }
 
     /// [`crate::api::Volumes::copy_volume`].

@@ -7,7 +7,7 @@ use crate::api::{
     ApiError, Asker, ClusterVolumes, CopyVolume, HostVolumes, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
-use crate::model::LocalVolume;
+use crate::model::{Intent, LocalVolume};
 
 fn volume(name: &str, container: Option<&str>) -> VolumeView {
     let volume = LocalVolume {
@@ -29,10 +29,15 @@ fn volume(name: &str, container: Option<&str>) -> VolumeView {
 #[async_trait]
 impl Volumes for FakeBackend {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
-        let filled = self.ready()?.filled.clone();
+        let (filled, submitted) = {
+            let state = self.ready()?;
+            (state.filled.clone(), state.submitted.last().cloned())
+        };
+        let is_removed =
+            submitted.is_some_and(|one| one.revision.intent == Intent::RemoveWithVolumes);
         let hosts = HOSTS.iter().enumerate().map(|(index, host)| {
             let all = [volume("shop_data", Some("shop-db-1.1")), volume("shop_old", None)];
-            let mut volumes = if index == 0 { all.to_vec() } else { Vec::new() };
+            let mut volumes = if index == 0 && !is_removed { all.to_vec() } else { Vec::new() };
             let mine = filled.iter().filter(|(request, _)| request.host == *host);
             volumes.extend(mine.map(|(request, _)| volume(&request.name, None)));
             HostVolumes { host: (*host).to_owned(), volumes }

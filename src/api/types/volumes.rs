@@ -39,7 +39,7 @@ pub struct VolumeView {
     /// Whether it belongs to a replica that its service no longer has. The replica gets it back if it returns.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spare: bool,
-    /// What it contains, if it is a standby copy or was replaced by one.
+    /// What it contains, if it is a standby copy or data that was set aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
 }

@@ -39,6 +39,7 @@ pub(super) async fn bring_back(
         let app = &old.app;
         let command = format!("cluster restore of revision {}", old.sequence);
         let revision = project::by(project::opened(old)?, &command);
+        let revision = without_locations(revision);
         let revision = if is_same { revision } else { without_host(revision) };
         let revision = revision.into();
         let preview = client.plan(&revision, true).await?;
@@ -54,9 +55,8 @@ pub(super) async fn bring_back(
     Ok(Outcome::Done)
 }
 
-/// Removes references to hosts, which do not exist in another cluster.
-fn without_host(mut revision: Revision) -> Revision {
-    let origin = Origin { host: HostId::from(""), ..revision.origin.clone() };
+/// Removes the locations of data, which may have moved since the backup.
+fn without_locations(mut revision: Revision) -> Revision {
     let services = revision.deployments.values_mut();
     let jobs = revision.jobs.values_mut().map(|job| &mut job.deployment);
     for deployment in services.chain(jobs) {
@@ -65,5 +65,10 @@ fn without_host(mut revision: Revision) -> Revision {
         deployment.placement.replica_data.clear();
         deployment.placement.shared.clear();
     }
-    Revision { origin, ..revision }
+    revision
+}
+
+/// Removes the host of the files, which does not exist in another cluster.
+fn without_host(revision: Revision) -> Revision {
+    Revision { origin: Origin { host: HostId::from(""), ..revision.origin.clone() }, ..revision }
 }

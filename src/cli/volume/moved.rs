@@ -79,11 +79,6 @@ impl Moved {
         }
         Ok(Self { services, replica, volumes })
     }
-
-    /// Returns the Docker names of volumes that belong to a single replica.
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        self.volumes.iter().filter_map(|volume| volume.name.as_ref())
-    }
 }
 
 /// Returns why a service has to stay on its host.
@@ -94,6 +89,9 @@ fn stays(
 ) -> Option<String> {
     if deployment.replicas == Replicas::Global {
         return Some("it has a volume on each host".to_owned());
+    }
+    if let Some((path, _)) = deployment.placement.shared.iter().find(|(_, on)| on.len() < 2) {
+        return Some(format!("it also mounts `{path}`, which only exists on its host"));
     }
     let all = revision.local_data(deployment);
     let mut all = all.iter().chain(data);

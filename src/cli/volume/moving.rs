@@ -8,7 +8,8 @@ use crate::cli::apply::{self, Applied, Wait, apply};
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::volume::moved::{Moved, MovedVolume};
 use crate::cli::{Context, args, project, show};
-use crate::model::{AppName, ReplicaData, Revision, ServiceName};
+use crate::logic::volumes::moves;
+use crate::model::{AppName, Revision, ServiceName};
 
 /// Move a volume and the services that mount it to another host
 ///
@@ -19,7 +20,7 @@ use crate::model::{AppName, ReplicaData, Revision, ServiceName};
 /// move, move the volume back.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct MoveArgs {
-    /// Replace an unused copy of the volume on the new host
+    /// Replace an unused copy of the volume on the new host, which is set aside for 7 days
     #[arg(long)]
     pub(in crate::cli) replace: bool,
     /// Maximum time to wait until the services run on the new host
@@ -78,29 +79,33 @@ pub(in crate::cli) async fn move_volume(
     } else {
         copy(&moved.volumes, (&app, from, to), args.replace, client, context).await?;
     }
-    let command = format!("volume mv {} {}", args.volume, to.name);
-    let mut revision = project::by(project::opened(&revision)?, &command);
-    let jobs = revision.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
-    for (_, deployment) in revision
-        .deployments
-        .iter_mut()
-        .chain(jobs)
-        .filter(|(name, _)| moved.services.contains(name))
-    {
-        let placement = &mut deployment.placement;
-        let (host, from) = (to.id.clone(), Some(from.id.clone()).filter(|from| *from != to.id));
-        if moved.replica.is_none() {
-            (placement.data_host, placement.data_from) = (Some(host), from);
-            continue;
-        }
-        let place = ReplicaData { host, from };
-        placement.replica_data.extend(moved.names().map(|name| (name.clone(), place.clone())));
+    // The app may have changed during the copy, and the move must not undo that.
+    let revision = client.revision(&app).await?;
+    if Moved::with(&revision, &args.volume)? != moved {
+        return Err(CliError::user(format!("the volumes of app `{app}` changed during the copy"))
+            .hint("run the command again"));
     }
-    let revision = revision.into();
+    let names = moved.volumes.iter().filter_map(|MovedVolume { key, name }| {
+        name.clone().or_else(|| Some(revision.volumes.get(key)?.name.clone()))
+    });
+    let names: Vec<String> = names.collect();
+    let command = format!("{}{} {}", moves::COMMAND, args.volume, to.name);
+    let mut ordered = project::by(project::opened(&revision)?, &command);
+    moves::order(&mut ordered, &revision, &args.volume, &from.id, &to.id);
+    let revision = ordered.into();
     let preview = client.plan(&revision, true).await?;
     apply::show_plan(&preview, context)?;
     let request = SubmitRequest::new(revision, preview.from, command).retrying();
+    let deadline = Instant::now() + args.timeout;
     let applied = apply(context, client, request, Wait::UpTo(args.timeout)).await?;
+    // Without a running service, there was nothing else to wait for.
+    let has_arrived = |all: &ClusterVolumes| names.iter().all(|name| is_on(all, name, &to.name));
+    if !has_arrived(&super::poll(client, deadline, has_arrived).await?) {
+        let words = format!("`{}` is not complete on host `{}` yet", args.volume, to.name);
+        return Err(
+            CliError::user(words).hint("the move goes on; check it with `muster volume ls`")
+        );
+    }
     if from.id != to.id {
         context.printer.say(&format!(
             "the old copy stays on host `{0}`; remove it with `muster volume rm --host {0} {1}`",
@@ -108,6 +113,13 @@ pub(in crate::cli) async fn move_volume(
         ));
     }
     Ok((app, applied))
+}
+
+/// Returns true if a host has the current copy of a volume, and all of it.
+fn is_on(all: &ClusterVolumes, name: &str, host: &str) -> bool {
+    let there = all.hosts.iter().filter(|one| one.host == host).flat_map(|one| &one.volumes);
+    let find = |name: &str| there.clone().find(|view| view.volume.name == name);
+    find(name).is_some_and(|view| view.used_on.is_none()) && find(&moves::incoming(name)).is_none()
 }
 
 /// Returns true if containers of a service, or one of its replicas, use volumes that are not in the Compose file.
@@ -188,7 +200,8 @@ async fn copy(
             };
             let copied = client.copy_volume(&request).await.map_err(|error| {
                 let error = CliError::from(error);
-                if replace { error } else { error.hint("`--replace` updates an existing copy") }
+                let exists = !replace && error.to_string().contains("already has a volume");
+                if exists { error.hint("`--replace` sets that copy aside") } else { error }
             })?;
             size += copied.size;
             sent += copied.sent;

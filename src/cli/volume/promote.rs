@@ -5,10 +5,13 @@ use crate::cli::errors::{CliError, Outcome};
 use crate::cli::users::WaitArgs;
 use crate::cli::{Context, show, terminal};
 
-/// Continue with the standby copy of a volume whose host has failed
+/// Continue with the standby copy of a volume whose host has failed, or with data that was set aside
 ///
 /// The services that use the volume start on the host with the copy. What they have changed since the time of the copy
 /// is only on the failed host. If that host returns, its volume is kept under another name.
+///
+/// With a name such as `shop_data.old-20260621-143000`, that data goes back into its volume while the services are
+/// stopped. The data that it replaces is set aside for 7 days.
 #[derive(Debug, clap::Args)]
 pub(super) struct PromoteArgs {
     /// Only show what would be lost
@@ -35,26 +38,30 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
         return Ok(Outcome::Done);
     }
     let names: Vec<String> = found.volumes.iter().map(|name| format!("`{name}`")).collect();
-    let words = format!(
-        "{} will continue on host `{}` with the copy from {}, which is {} old",
-        names.join(", "),
-        found.host,
-        show::time(found.copied),
-        show::age(found.age_seconds)
-    );
+    let is_standby = found.volumes.contains(&found.volume);
+    let (time, age) = (show::time(found.copied), show::age(found.age_seconds));
+    let data = match is_standby {
+        true => format!("the copy from {time}, which is {age} old"),
+        false => format!("the data that host `{}` set aside at {time}", found.from),
+    };
+    let words = format!("{} will continue on host `{}` with {data}", names.join(", "), found.host);
     if args.dry_run {
         context.printer.data(&words)?;
         return Ok(Outcome::Done);
     }
     context.printer.say(&words);
     let from = &found.from;
-    context.printer.say(&format!(
-        "later changes are only on host `{from}`; make sure that it is off, or cut off from all clients"
-    ));
+    context.printer.say(&match is_standby {
+        true => format!(
+            "later changes are only on host `{from}`; make sure that it is off, or cut off from all clients"
+        ),
+        false => "its current data will be set aside for 7 days".to_owned(),
+    });
     terminal::confirm(args.yes, &context.printer).await?;
     context.if_interrupted("the volume may already continue on the other host; run `muster ps`");
     // Exactly what was shown, even if another copy is newer by now.
-    let request = PromoteVolume { dry_run: false, host: Some(found.host), ..look };
+    let host = Some(if is_standby { found.host } else { found.from });
+    let request = PromoteVolume { dry_run: false, host, ..look };
     let promoted = client.promote_volume(&request).await?;
     if context.json {
         context.printer.json(&promoted)?;
@@ -62,6 +69,7 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
     let (app, host) = (&promoted.app, &promoted.host);
     context.printer.say(&format!("starting the services on host `{host}`"));
     let volumes = promoted.volumes.iter().map(|volume| (volume, host));
-    args.wait.until_running(app, volumes, Some(&promoted.from), context).await?;
+    let from = is_standby.then_some(promoted.from.as_str());
+    args.wait.until_running(app, volumes, from, context).await?;
     Ok(Outcome::Done)
 }

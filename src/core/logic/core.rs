@@ -9,7 +9,7 @@
 //! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
 //! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
 //! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
-//! does for copies.
+//! does for copies. `shares` keeps data on file servers to one writer.
 
 mod applied;
 mod change;
@@ -19,6 +19,7 @@ mod event;
 mod exchange;
 mod fence;
 mod freeze;
+mod handover;
 mod host_autoscaler;
 mod news;
 mod prepare;
@@ -27,6 +28,7 @@ mod read;
 mod removal;
 mod requests;
 mod scale;
+mod shares;
 mod standby;
 mod start;
 mod stored;
@@ -164,6 +166,8 @@ pub struct Core {
     /// Volumes whose services are paused at the moment.
     paused: BTreeSet<String>,
     fence: Fence,
+    /// Whether the previous agent knew nothing of handovers, until they are dropped.
+    follows_older_version: bool,
     /// Volumes that users want to continue from a standby copy.
     promoted: BTreeMap<String, Promotion>,
     names: Option<Arc<NameTable>>,
@@ -206,6 +210,7 @@ impl Core {
         // The rules of the previous agent are still applied, so other hosts need not change theirs.
         let own_facts = state.facts_of(&me).find_map(|(_, fact)| fact.as_host());
         let own_addresses = own_facts.and_then(|facts| facts.own_addresses.clone());
+        let follows_older_version = own_facts.is_some_and(|facts| !facts.completes_moves);
         let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE };
         Self {
             state,
@@ -248,6 +253,7 @@ impl Core {
             frozen: BTreeMap::new(),
             paused: BTreeSet::new(),
             fence: Fence::new(now.moment),
+            follows_older_version,
             promoted: BTreeMap::new(),
             names: None,
             refused: BTreeSet::new(),
@@ -390,11 +396,6 @@ impl Core {
             Event::Promoted(volume, host) => self.promote(volume, host),
             Event::BackedUp(report) => self.say(RecordKey::Backups, &Fact::Backups(report), out),
         }
-    }
-
-    /// Adds what [`Event::Located`] has reported to the facts that the engine's observer reports.
-    fn located(&self, facts: HostFacts) -> HostFacts {
-        HostFacts { address: self.facts.address, location: self.facts.location.clone(), ..facts }
     }
 
     fn stamp(&self, now: Now) -> Stamp {

@@ -8,11 +8,11 @@ mod exit_reasons;
 mod hold;
 mod hooks;
 mod names;
-mod own_data;
 mod pod;
 mod reload;
 mod size;
 mod status;
+mod volumes;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,10 +23,12 @@ use self::hooks::{GREETING_FAILED, Next, owes_greeting};
 pub use self::names::usual_name;
 use self::reload::NotReloaded;
 use self::size::NotResized;
+use self::volumes::VolumeRemovals;
 use super::Rng;
 use super::health::{Answer, Followed, HealthMachine, Probe, ProbeId, Verdict};
 use super::operation::{Failure, Observation, Operation, OperationId, RunReplica};
 use super::restart::{STEADY, pause};
+use super::volumes::removal::Order;
 use crate::model::{
     AppName, Assignment, Capacity, Container, ContainerRequest, ContainerState, Deployment,
     Generation, Health, Held, Hold, Intent, Moment, NetworkName, Phase, ReplicaId, ReplicaStatus,
@@ -43,6 +45,8 @@ const GRACE: Duration = Duration::from_millis(700);
 /// Maximum time to wait until all live hosts confirm that they have removed its endpoint. A hanging or older host must
 /// not block an update.
 const GONE_MAX: Duration = Duration::from_secs(5);
+/// Interval between attempts of a start that waits, for example for a file server.
+const WAIT_AGAIN: Duration = Duration::from_secs(5);
 /// Interval between repeated requests for confirmation, as hosts may have restarted.
 pub(super) const ASK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -98,6 +102,8 @@ pub struct Known {
     pub applied: u64,
     /// Connection draining time by service and spec, if configured.
     pub drains: BTreeMap<(ServiceName, String), Duration>,
+    /// The order to remove its volumes, if it has any on this host.
+    pub removal: Option<Order>,
 }
 
 /// A container to stop.
@@ -165,6 +171,8 @@ enum Target {
     Replica(ReplicaId, Generation),
     Container(String),
     Object(String),
+    /// Removes a volume for `down -v`.
+    Volume(String),
     /// Changes the limits of a container.
     Limits(String),
     /// Updates the secrets and configs of a container.
@@ -204,6 +212,8 @@ pub struct HostMachine {
     newest: BTreeMap<ReplicaId, Generation>,
     /// Failed removals: number of consecutive failures, and the earliest time of the next attempt.
     refused: BTreeMap<Target, (u32, Moment)>,
+    /// Progress of `down -v`.
+    volume_removals: VolumeRemovals,
     /// Containers whose limits could not be changed.
     not_resized: BTreeMap<String, NotResized>,
     /// Containers that do not have the files of their spec yet.
@@ -236,6 +246,7 @@ impl HostMachine {
             stopped_by_us: BTreeMap::new(),
             newest: BTreeMap::new(),
             refused: BTreeMap::new(),
+            volume_removals: VolumeRemovals::default(),
             not_resized: BTreeMap::new(),
             not_reloaded: BTreeMap::new(),
             phases: BTreeMap::new(),
@@ -297,6 +308,7 @@ impl HostMachine {
         self.refused.retain(|target, _| match target {
             Target::Container(id) | Target::Name(id) => ids.contains(id),
             Target::Object(_)
+            | Target::Volume(_)
             | Target::Replica(..)
             | Target::Limits(_)
             | Target::Files(_)
@@ -343,6 +355,10 @@ impl HostMachine {
                 self.note_reloaded(&container, result);
                 return;
             }
+            Target::Volume(name) => {
+                self.volume_removals.failed.extend(result.is_err().then_some(name));
+                return;
+            }
             // Not retried: the program may have received the signal.
             Target::Signal(_) => return,
             target @ (Target::Container(_) | Target::Object(_) | Target::Name(_)) => {
@@ -365,8 +381,13 @@ impl HostMachine {
             }
             Err(failure) => {
                 instance.reason = Some(failure.reason);
-                instance.failures += 1;
-                instance.next_try = now + pause(instance.failures, &mut self.rng);
+                instance.failures += u32::from(!failure.waits);
+                instance.next_try = now
+                    + if failure.waits {
+                        WAIT_AGAIN
+                    } else {
+                        pause(instance.failures, &mut self.rng)
+                    };
                 // Stopping it is intentional, so its exit does not count as another failure.
                 instance.end_counted |= busy.greets || busy.restarts;
                 // It never started, which does not use up an attempt of its restart policy.
@@ -407,7 +428,8 @@ impl HostMachine {
         }
         self.follow(now, desired);
         self.remove_own_volumes(now, desired, known, &mut operations);
-        self.remove_objects(now, known, &mut operations);
+        self.remove_app_volumes(known, &mut operations);
+        self.remove_networks(now, known, &mut operations);
         operations
     }
 
@@ -540,7 +562,11 @@ impl HostMachine {
         // so that it is never followed by an older one. If it no longer exists, the coordinator learns about it and
         // assigns a higher one.
         let mut containers = self.seen.containers.iter().chain(&self.seen.steps);
-        let predecessor = containers.any(|c| c.replica == place.0 && !is_wanted(wanted, c));
+        // One that is still being created has no container yet.
+        let is_coming = desired.deployment.mounts().next().is_some()
+            && self.starting(&place.0).any(|old| !wanted.contains_key(&(place.0.clone(), old)));
+        let predecessor =
+            is_coming || containers.any(|c| c.replica == place.0 && !is_wanted(wanted, c));
         if predecessor || self.newer_than(&place).is_some() || self.lacks_devices(desired) {
             return;
         }
@@ -744,37 +770,25 @@ impl HostMachine {
         self.health.follow(now, &all);
     }
 
-    /// Removes networks and volumes of removed apps, once their containers are gone.
-    fn remove_objects(
+    /// Removes the networks of removed apps, once their containers are gone.
+    fn remove_networks(
         &mut self,
         now: Moment,
         known: &BTreeMap<AppName, Known>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
-        let all = self.seen.containers.iter().chain(&self.seen.steps);
-        let left: BTreeSet<&AppName> = all.map(|c| &c.replica.app).collect();
-        let empty = |app: &AppName| !left.contains(app);
-        let gone = |app: &AppName, volumes: bool| match known.get(app).map(|known| known.intent) {
-            Some(Intent::RemoveWithVolumes) => empty(app),
-            Some(Intent::Remove) => !volumes && empty(app),
-            Some(Intent::Run) | None => false,
-        };
-        let mut operations = Vec::new();
-        for (name, app) in &self.seen.networks {
-            if gone(app, false) {
-                let operation = Operation::RemoveNetwork { name: name.clone() };
-                operations.push((format!("n/{name}"), operation));
-            }
+        let gone = self.seen.networks.iter().filter(|(_, app)| {
+            known.get(app).is_some_and(|known| known.intent != Intent::Run)
+                && !self.has_containers(app)
+        });
+        let gone: Vec<String> = gone.map(|(name, _)| name.clone()).collect();
+        for name in gone {
+            self.remove_object(now, format!("n/{name}"), Operation::RemoveNetwork { name }, out);
         }
-        for (name, app) in &self.seen.volumes {
-            if gone(app, true) {
-                let operation = Operation::RemoveVolume { name: name.clone() };
-                operations.push((format!("v/{name}"), operation));
-            }
-        }
-        for (target, operation) in operations {
-            self.remove_object(now, target, operation, out);
-        }
+    }
+
+    fn has_containers(&self, app: &AppName) -> bool {
+        self.seen.containers.iter().chain(&self.seen.steps).any(|one| one.replica.app == *app)
     }
 
     /// Starts to remove an object, unless this is already in progress or has just failed.

@@ -13,7 +13,8 @@
 //! 7. If copies differ, the last used one is kept, unless `up` is run next to another one.
 //! 8. Otherwise, the user has to decide with a placement constraint.
 //!
-//! If several hosts mount a path from the same file server, services can use it on any of them.
+//! If several hosts mount a path from the same file server, services can use it on any of them. It stays a path on a
+//! file server while it is not mounted.
 //!
 //! The same rules apply to volumes and paths of single replicas.
 
@@ -21,6 +22,7 @@ mod finder;
 mod left;
 mod reasons;
 mod replicas;
+mod shares;
 mod sharing;
 #[cfg(test)]
 mod tests;
@@ -34,6 +36,8 @@ pub use self::replicas::{OwnData, own_data_of};
 pub use self::sharing::{Sharing, sharing};
 use super::groups::groups;
 use super::view::ClusterView;
+use super::volumes::handover::{Handover, handover};
+use super::volumes::{mounted, moves, of_other_apps};
 use crate::model::{
     AppName, Begins, DataCopies, Deployment, HostId, Intent, LocalData, MountSource, ReplicaData,
     Replicas, Revision, RevisionId, SealedRevision, ServiceName, clean_path,
@@ -81,7 +85,9 @@ pub fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<Stri
     let own = units(revision).into_iter().chain(replicas::units(revision));
     let own = own.flat_map(|unit| unit.data);
     let own = own.map(|data| key(&data).to_owned());
-    own.chain(left::names(view, revision)).collect()
+    let arriving = view.state.winner(&revision.app).into_iter().flat_map(moves::ordered);
+    let arriving = arriving.map(|one| moves::incoming(&one.spec.name));
+    own.chain(left::names(view, revision)).chain(arriving).collect()
 }
 
 /// Locates everything that services mount.
@@ -99,15 +105,16 @@ pub fn locate(question: Question<'_>) -> Located {
         question,
         arriving: arriving.into_iter().map(|(service, (_, to))| (service.clone(), to)).collect(),
         units,
-        last: last_places(question.view, &question.revision.app),
+        last: last_places(question.view, question.revision),
     };
-    located.shared = finder.shared();
-    let is_shared = |data: &LocalData| located.shared.contains_key(key(data));
+    located.shared = finder.shared().collect();
+    // A share of only one host draws the other data of its services there, like a local path.
+    let is_shared = |data: &LocalData| located.shared.get(key(data)).is_some_and(|on| on.len() > 1);
     finder.units.iter_mut().for_each(|unit| unit.data.retain(|data| !is_shared(data)));
     let mut fresh = BTreeSet::new();
     let (services, single) = finder.units.split_at(n_services);
-    let mounted = services.iter().map(|unit| (unit.name, unit.data.clone())).collect();
-    for group in groups(&mounted) {
+    let data = services.iter().map(|unit| (unit.name, unit.data.clone())).collect();
+    for group in groups(&data) {
         match finder.place(&group.services, &group.data) {
             Ok(Some((host, reason))) => {
                 located.notes.extend(reason.iter().filter(|_| finder.is_away(&host)).map(|name| {
@@ -193,7 +200,8 @@ impl Located {
             for member in question.revision.companions(unit.name).iter().chain([unit.name]) {
                 let before = winner.and_then(|winner| winner.deployment(member));
                 let before = before.and_then(|before| before.placement.data_host.as_ref());
-                let said = host.filter(|host| !follows || before == Some(*host)).cloned();
+                // The plan may not have arrived yet for the revision that named a host.
+                let said = host.filter(|_| !follows || before.is_some()).cloned();
                 let service = revision.deployments.get_mut(member);
                 let job = revision.jobs.get_mut(member).map(|job| &mut job.deployment);
                 if let Some(deployment) = service.or(job) {
@@ -266,7 +274,7 @@ fn arriving<'a>(
     question: &Question<'_>,
     units: &[Unit<'a>],
 ) -> BTreeMap<&'a ServiceName, (HostId, HostId)> {
-    let Question { view, revision, found, .. } = question;
+    let Question { view, revision, .. } = question;
     let winner = view.state.winner(&revision.app);
     let hosts = |deployment: &Deployment| {
         let placement = &deployment.placement;
@@ -281,12 +289,22 @@ fn arriving<'a>(
         // If the revision names a host itself, the move is over.
         let before = before.filter(|_| unit.deployment.placement.data_host.is_none())?;
         let (from, to) = hosts(before)?;
-        let there = found.get(&to);
-        let has_all =
-            there.is_some_and(|all| unit.data.iter().all(|one| all.contains_key(key(one))));
-        (!has_all).then_some((unit.name, (from, to)))
+        // A volume that this revision adds was never part of the move.
+        let moved = &winner?.local_data(before) & &unit.data;
+        is_under_way(question, &moved, &to).then_some((unit.name, (from, to)))
     });
     moving.collect()
+}
+
+/// Returns true if data that was sent to a host may not be complete there.
+fn is_under_way(question: &Question<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
+    let facts = question.view.hosts.get(to).map(|host| host.facts);
+    let has = |name: &str| match question.found.get(to) {
+        Some(all) => all.contains_key(name),
+        None => facts.is_some_and(|facts| facts.volumes.contains(name)),
+    };
+    let has_all = data.iter().all(|one| has(key(one)) && !has(&moves::incoming(&one.name)));
+    !has_all && !question.view.state.is_removed(to)
 }
 
 /// Returns true if data has continued from a standby copy since a revision was accepted.
@@ -296,8 +314,24 @@ fn has_continued(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<Loca
     found.any(|takeover| winner.sequence <= takeover.sequence)
 }
 
-/// Returns the host on which an app last used each volume and path, by the name of the data.
-fn last_places(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
+/// Returns the host on which each volume and path was last used, by the name of the data. For a volume that is new to the
+/// app, another app may know.
+fn last_places(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
+    let mut last = places_of(view, &revision.app);
+    let mut new = mounted(view, revision);
+    new.retain(|name| !last.contains_key(name));
+    let others = if new.is_empty() { Vec::new() } else { of_other_apps(view, &revision.app) };
+    for (other, theirs) in others.iter().filter(|(_, theirs)| !theirs.is_disjoint(&new)) {
+        let places = places_of(view, &other.app).into_iter();
+        for (name, host) in places.filter(|(name, _)| new.contains(name) && theirs.contains(name)) {
+            last.entry(name).or_insert(host);
+        }
+    }
+    last
+}
+
+/// Returns the host on which an app last used each volume and path.
+fn places_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
     let (state, plan) = (view.state, view.plans.get(app).copied());
     let mut before: Vec<&SealedRevision> = state.revisions(app).map(|(_, one)| one).collect();
     before.sort_by_key(|one| (one.sequence, one.id()));
@@ -322,5 +356,10 @@ fn last_places(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId
         }
     }
     last.retain(|_, host| !state.is_removed(host));
+    for (name, host) in &mut last {
+        if let Some(Handover::Done(to)) = handover(view, name, host) {
+            host.clone_from(to);
+        }
+    }
     last
 }

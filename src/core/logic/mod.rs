@@ -11,10 +11,11 @@
 //!   [`autoscale`]; [`quota`] for the limits of projects; [`drain`] for hosts that are emptied; [`host_autoscaler`] for
 //!   adding and removing hosts.
 //! - Decisions for this host: [`host`] (with [`health`], [`restart`] and [`room`]); [`cleanup`] for old images;
-//!   [`adoption`] for projects of Docker Compose.
+//!   [`spare_images`] for those that no other host has; [`adoption`] for projects of Docker Compose.
 //! - Results for packets and DNS: [`endpoints`] and [`names`]. [`certificates`] is about those of web addresses.
 //! - [`volume_backup`] decides which volumes are backed up and restored, and when. [`standby`] decides which hosts keep
-//!   copies of volumes, and which copy takes over.
+//!   copies of volumes, and which copy takes over. [`volumes`] decides about moves and deletion.
+//! - [`shares`] keeps data on file servers to one writer.
 //! - [`alerts`] decides when people are told about problems.
 //! - Measurements: [`usage`] computes rates, [`recommender`] recommended reservations, [`busy`] the load of a host.
 
@@ -66,10 +67,13 @@ pub mod busy;
 pub mod certificates;
 pub mod cleanup;
 pub mod recommender;
+pub mod shares;
+pub mod spare_images;
 pub mod standby;
 pub mod usage;
 pub mod vertical;
 pub mod volume_backup;
+pub mod volumes;
 
 mod rng;
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
+use super::volumes::aside::Reason;
 use crate::model::{
     AppName, Container, ContainerSpec, ContainerState, DeviceRequest, Farewell, FileSpec,
     Generation, Hook, HostDevice, HostId, NetworkBlock, NetworkSpec, NewFiles, ReplicaId, Resize,
@@ -97,10 +98,17 @@ pub enum Operation {
         /// Name in Docker.
         name: String,
     },
-    /// Remove a volume of an app that was removed with its volumes.
+    /// Delete a volume at a user's request.
     RemoveVolume {
         /// Name in Docker.
         name: String,
+    },
+    /// Remove a volume, but keep its data for a while.
+    SetVolumeAside {
+        /// Name in Docker.
+        name: String,
+        /// Why it is removed.
+        reason: Reason,
     },
 }
 
@@ -165,11 +173,20 @@ pub struct Failure {
     pub reason: String,
     /// Whether the host's disk was full.
     pub no_room: bool,
+    /// Whether it only came too early, so that it does not count as a failure of the replica.
+    pub waits: bool,
+}
+
+impl Failure {
+    /// Returns the result of a start that has to wait for something outside of muster.
+    pub fn waiting(reason: String) -> Self {
+        Self { waits: true, ..Self::from(reason) }
+    }
 }
 
 impl From<String> for Failure {
     fn from(reason: String) -> Self {
-        Self { reason, no_room: false }
+        Self { reason, no_room: false, waits: false }
     }
 }
 

@@ -116,6 +116,8 @@ pub fn decide(
             planner.wind_down();
             planner.forget_runs();
             planner.pins.clear();
+            // Their copies are gone, and later volumes of the same name must not wait for them.
+            planner.takeovers.values_mut().for_each(|takeover| takeover.moved = true);
         }
     }
     let (again, overruled) = (planner.again, !planner.rivals.is_empty());

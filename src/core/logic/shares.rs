@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKE_OVER};
+use super::targets::Target;
 use super::view::ClusterView;
 use crate::model::{
     Assignment, Begins, Constraint, Deployment, HostId, Liveness, MountSource, Phase, Reach,
@@ -53,6 +54,13 @@ pub fn single_writer(revision: &Revision, pod: &Deployment, index: u32) -> Optio
         || pod.placement.shared.values().any(|hosts| hosts.len() < 2)
         || pod.placement.constraints.iter().any(names_host);
     Some(SingleWriter { data, is_movable: !is_tied })
+}
+
+impl Target<'_> {
+    /// Returns true if two copies of a replica must never run at the same time.
+    pub fn is_single_writer(&self, index: u32) -> bool {
+        single_writer(self.revision, &self.deployment, index).is_some()
+    }
 }
 
 /// Like [`single_writer`], for any member of a pod. Returns `None` for runs.

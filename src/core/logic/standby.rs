@@ -84,7 +84,10 @@ impl Group {
             return false;
         };
         let mut services = self.services.iter().filter_map(|one| revision.deployment(one));
-        services.all(|deployment| unfit(deployment, host, found).is_none())
+        services.all(|one| {
+            let has_shares = one.placement.shared.values().all(|hosts| hosts.contains(host));
+            has_shares && unfit(one, host, found).is_none()
+        })
     }
 }
 

@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::shares::single_writer;
 use super::state::State;
 use super::vertical;
 use crate::model::{
@@ -33,11 +32,6 @@ impl Target<'_> {
         let is_alone = self.deployment.replicas == Replicas::Count(1)
             || self.revision.has_replica_data(&self.deployment);
         is_alone && self.revision.writes_remotely(&self.deployment)
-    }
-
-    /// Returns true if two copies of a replica must never run at the same time. See [`super::shares`].
-    pub fn is_single_writer(&self, index: u32) -> bool {
-        single_writer(self.revision, &self.deployment, index).is_some()
     }
 }
 

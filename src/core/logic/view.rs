@@ -302,10 +302,14 @@ impl<'a> ClusterView<'a> {
         Some(self.times?.0.since(self.membership.present_since(host)?))
     }
 
-    /// Returns the host that is used for a volume without a known location: one that reports it, live ones first.
+    /// Returns the host that is used for a volume without a known location: one that reports it and has not handed it
+    /// over, live ones first.
     pub fn volume_host(&self, name: &str) -> Option<&'a HostId> {
         let holders = self.hosts.iter().filter(|(_, host)| host.facts.volumes.contains(name));
-        holders.map(|(id, host)| (host.liveness, *id)).min().map(|(_, host)| host)
+        let is_old = |host: &HostId| {
+            self.state.standbys_of(host).is_some_and(|own| own.handed_over.contains_key(name))
+        };
+        holders.map(|(id, host)| (is_old(id), host.liveness, *id)).min().map(|(.., host)| host)
     }
 
     /// Returns the name of a host.

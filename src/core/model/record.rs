@@ -8,19 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AppName, Fleet, HostBackups, HostId, HostStandbys, Inventory, Location, Measured, NetworkBlock,
-    Operator, Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest,
+    Operator, Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest, Version,
 };
-
-/// Version of a record: the boot epoch, then a counter within it. Both only increase.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
-)]
-pub struct Version {
-    /// Increases with each start of the agent, and is written to disk before the first record is sent.
-    pub epoch: u64,
-    /// Increases with each write.
-    pub counter: u64,
-}
 
 /// Identifies a record of a host.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -266,6 +255,12 @@ pub struct HostFacts {
     /// Whether it can keep standby copies of volumes (`x-standby`), and continue from them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standbys: bool,
+    /// Whether it completes the move of a volume that no container mounts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completes_moves: bool,
+    /// Whether it sets aside the data that a restore replaces. Older agents delete it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sets_aside: bool,
     /// Whether it serves web addresses (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
@@ -329,6 +324,8 @@ impl HostFacts {
             runs_extras: true,
             templates: true,
             standbys: true,
+            completes_moves: true,
+            sets_aside: true,
             ingress: true,
             ingress_problems: Vec::new(),
             alerts: true,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{HostId, WallSeconds};
+use super::{HostId, ReplicaId, Version, WallSeconds};
 
 /// How other hosts keep copies of a volume (`x-standby`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ impl Default for StandbyRules {
     }
 }
 
-/// What a host reports about standby copies.
+/// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HostStandbys {
     /// Its complete copies, by the first volume of each.
@@ -38,6 +38,20 @@ pub struct HostStandbys {
     /// stops writing to them without contact to more than half of these members, so as many others may decide.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub voters: BTreeSet<HostId>,
+    /// Its replicas that are the only writers of data on a file server and could run elsewhere. It stops them in the
+    /// same way.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub writers: BTreeSet<ReplicaId>,
+    /// Hosts that have been silent for so long that their `writers` have stopped, with the version of their last record.
+    /// A later record shows that the host has returned since.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost: BTreeMap<HostId, Version>,
+    /// Volumes that `down -v` did not delete, each with the sequence of that revision. It never deletes them later.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub spared: BTreeMap<String, u64>,
+    /// Volumes that have moved away, each with the host that got its last changes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub handed_over: BTreeMap<String, HostId>,
 }
 
 /// A copy of volumes that belong together, from one moment.

@@ -267,6 +267,8 @@ fn a_service_moves_if_several_hosts_mount_its_path(cluster: &Cluster) {
     mount("h1");
     mount("h2");
     let text = notes("one").replace(FOLDER, SHARE).replace("notes", "files");
+    // Otherwise, it is a single writer, which takes a minute to fail over.
+    let text = text + "    deploy: {update_config: {order: start-first}}\n";
     let folder = cluster.compose("files", &text);
     cluster.muster_in("h1", &folder, &["up"]).success();
     let first = cluster.host_of("files");

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::freeze::{Freeze, freeze};
+use super::handover::hold_outdated;
 use super::prepare::{Preparing, desired, known};
+use super::shares::hold_writers;
 use super::{Core, Effect, Event, Now};
 use crate::logic::coordinator::coordinator;
 use crate::logic::endpoints::network_intent;
@@ -13,6 +15,7 @@ use crate::logic::host::Known;
 use crate::logic::names::name_table;
 use crate::logic::plan::{Decision, decide, load_of_others};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::removal;
 use crate::model::{
     AppName, Fact, HostFacts, HostId, Intent, Liveness, Moment, NetworkBlock, Plan, RecordKey,
     ReplicaStatus, Scaling, SealedRevision, ServiceName, Sizing,
@@ -102,6 +105,11 @@ impl Core {
         }
     }
 
+    /// Adds what [`Event::Located`] has reported to the facts that the engine's observer reports.
+    pub(super) fn located(&self, facts: HostFacts) -> HostFacts {
+        HostFacts { address: self.facts.address, location: self.facts.location.clone(), ..facts }
+    }
+
     /// Runs one iteration.
     pub(super) fn derive(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.watch_ready(now.moment);
@@ -110,6 +118,7 @@ impl Core {
         self.watch_runs(now.moment);
         self.watch_standbys(now.moment);
         self.plan_mine(now, out);
+        self.note_lost_hosts(now.moment, out);
         self.keep_fleet(now, out);
         self.take_back_requests(out);
         self.withdraw_obsolete_pieces(out);
@@ -228,6 +237,8 @@ impl Core {
             return;
         }
         self.free_blocks(out);
+        self.close_takeovers(out);
+        self.tidy_handovers(out);
         let settled = self.is_settled(now);
         let removed = self.state.is_removed(&self.me);
         let machine = &mut self.machine;
@@ -238,10 +249,21 @@ impl Core {
             frozen.entry(volume.clone()).or_insert(Freeze::Starts);
         }
         freeze(&mut desired, &view, machine.seen(), &frozen);
+        hold_outdated(&mut desired, &view);
+        let writers = hold_writers(&mut desired, &view, machine);
         let around = (&view, &self.membership, settled);
         let voters = self.fence.apply(now.moment, around, machine.seen(), &mut desired);
+        let kept_out = desired.iter().filter(|item| item.kept_out.is_some());
+        self.fence.kept_out = kept_out.map(|item| item.assignment.replica.clone()).collect();
+        let mut spared = None;
         if settled {
             let mut known = known(&view, machine.seen());
+            let failed = machine.take_failed_removals();
+            let spared = spared.insert(removal::spared(&view, &machine.seen().volumes, &failed));
+            for (_, app) in &machine.seen().volumes {
+                let Some(known) = known.get_mut(app) else { continue };
+                known.removal = removal::Order::of(&view, app, spared, now.wall);
+            }
             for (app, known) in &mut known {
                 let live = self.membership.members().iter();
                 let live = live.filter(|(_, m)| m.liveness == Liveness::Alive);
@@ -269,6 +291,10 @@ impl Core {
         if !removed {
             self.write_statuses(statuses, out);
             self.write_voters(voters, out);
+            self.write_writers(writers, out);
+            if let Some(spared) = spared {
+                self.write_spared(spared, out);
+            }
         }
     }
 

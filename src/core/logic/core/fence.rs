@@ -14,7 +14,7 @@ use crate::logic::membership::Membership;
 use crate::logic::operation::Observation;
 use crate::logic::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, place, writes};
 use crate::logic::view::ClusterView;
-use crate::model::{ContainerState, Held, Hold, HostId, Moment};
+use crate::model::{ContainerState, Held, Hold, HostId, Moment, ReplicaId};
 
 /// How long services may write without contact to a majority.
 const ALONE_MAX: Duration = Duration::from_secs(30);
@@ -49,6 +49,8 @@ pub(super) struct Fence {
     former: Vec<(Moment, BTreeSet<HostId>)>,
     /// Time of the next check.
     again: Option<Moment>,
+    /// Replicas that may not start, because another host may write to their data.
+    pub(super) kept_out: BTreeSet<ReplicaId>,
 }
 
 /// What is known about a volume that a replica writes to.

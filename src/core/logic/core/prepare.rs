@@ -16,6 +16,7 @@ use crate::logic::plan::gang::environment;
 use crate::logic::targets::spec_of;
 use crate::logic::vertical::size_spec;
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::moves;
 use crate::model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
     NetworkBlock, NetworkName, Plan, ReplicaId, SealedRevision, ServiceName, Step, StoreWrite,
@@ -107,7 +108,8 @@ pub(super) fn known(view: &ClusterView<'_>, seen: &Observation) -> BTreeMap<AppN
             }
         }
         let (intent, plan) = (plan.intent, plan.number);
-        let known = Known { intent, generations, plan, applied: 0, drains: drains(view, app) };
+        let known =
+            Known { intent, generations, plan, drains: drains(view, app), ..Known::default() };
         ((*app).clone(), known)
     });
     known.collect()
@@ -184,7 +186,7 @@ impl Preparing<'_, '_> {
         let data_from = match volumes.values().any(has_continued) {
             // The move was before.
             true => None,
-            false => self.data_from(&desired.deployment, &volumes)?,
+            false => self.data_from(app, &volumes)?,
         };
         let container = step.map_or(&desired.deployment.container, |(_, step)| &step.container);
         let image_sources = self.view.image_sources(&container.image);
@@ -281,15 +283,16 @@ impl Preparing<'_, '_> {
         Ok(found)
     }
 
-    /// Returns the host from which the volumes of a replica move to this one.
+    /// Returns the host from which the volumes of a replica move to this one. The plan says so, whichever revision the
+    /// replica has.
     fn data_from(
         &self,
-        deployment: &Deployment,
+        app: &AppName,
         volumes: &BTreeMap<String, VolumeSpec>,
     ) -> Result<Option<(HostId, SocketAddr)>, Failure> {
-        let placement = &deployment.placement;
-        let own = volumes.values().find_map(|spec| placement.replica_data.get(&spec.name));
-        let from = own.and_then(|own| own.from.as_ref()).or(placement.data_from.as_ref());
+        let moves = if volumes.is_empty() { Vec::new() } else { moves::planned(self.view, app) };
+        let is_mounted = |name: &str| volumes.values().any(|spec| spec.name == name);
+        let from = moves.iter().find(|one| is_mounted(&one.spec.name)).map(|one| &one.from);
         let Some(from) = from.filter(|from| *from != self.view.me) else { return Ok(None) };
         if self.view.state.is_removed(from) {
             // The user has given up its data.

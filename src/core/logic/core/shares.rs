@@ -94,7 +94,8 @@ impl Core {
         if known.is_empty() && !is_writer {
             return Ok(BTreeSet::new());
         }
-        let Some((revision, deployment)) = assigned.filter(|_| !self.kept_out.contains(replica))
+        let Some((revision, deployment)) =
+            assigned.filter(|_| !self.fence.kept_out.contains(replica))
         else {
             return Err(Failure::waiting("it may not start on this host now".to_owned()));
         };

@@ -61,7 +61,8 @@ impl HostMachine {
             | Operation::Rename { .. }
             | Operation::Resize { .. }
             | Operation::RemoveNetwork { .. }
-            | Operation::RemoveVolume { .. } => return,
+            | Operation::RemoveVolume { .. }
+            | Operation::SetVolumeAside { .. } => return,
         };
         let found = self.seen.containers.iter().find(|one| one.id == *container);
         if let Some(found) = found {

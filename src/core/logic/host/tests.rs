@@ -216,6 +216,7 @@ fn words(operations: &[(OperationId, Operation)]) -> Vec<String> {
         }
         Operation::RemoveNetwork { name } => format!("remove network {name}"),
         Operation::RemoveVolume { name } => format!("remove volume {name}"),
+        Operation::SetVolumeAside { name, reason } => format!("set {name} aside: {reason:?}"),
     };
     operations.iter().map(one).collect()
 }
@@ -232,6 +233,33 @@ fn what_is_missing_is_run_once() {
     let mut bench = Bench::new(&[assignment(1, 1)]);
     assert_eq!(words(&bench.seen(&[])), ["run 1.1"]);
     assert_eq!(words(&bench.step()), [""; 0], "it is under way");
+}
+
+#[test]
+fn a_replica_with_mounts_waits_for_a_predecessor_that_is_still_being_created() {
+    let mut bench = Bench::new(&[assignment(1, 1)]);
+    bench.deployment.container.mounts = vec![crate::logic::testing::volume("data")];
+    let first = bench.seen(&[])[0].0;
+    bench.want(&[assignment(1, 2)]);
+    assert_eq!(words(&bench.step()), [""; 0]);
+    bench.finish(first, Err("no such image"));
+    assert_eq!(words(&bench.step()), ["run 1.2"]);
+}
+
+#[test]
+fn a_start_that_waits_is_no_failure_and_has_no_backoff() {
+    let mut bench = Bench::new(&[assignment(1, 1)]);
+    let mut operations = bench.seen(&[]);
+    for _ in 0..10 {
+        let waits = Failure::waiting("not mounted".to_owned());
+        bench.machine.handle_finished(bench.now, operations[0].0, Err(waits));
+        let ReplicaStatus { phase, failures, reason, .. } = bench.status();
+        assert_eq!((phase, failures, reason.as_deref()), (Phase::Pending, 0, Some("not mounted")));
+        assert_eq!(words(&bench.step()), [""; 0]);
+        bench.wait(5_000);
+        operations = bench.step();
+        assert_eq!(words(&operations), ["run 1.1"]);
+    }
 }
 
 #[test]
@@ -460,10 +488,12 @@ fn objects_of_a_removed_app_go_after_its_containers() {
     for (intent, expected) in [
         (Intent::Run, vec![]),
         (Intent::Remove, vec!["remove network n"]),
-        (Intent::RemoveWithVolumes, vec!["remove network n", "remove volume v"]),
+        (Intent::RemoveWithVolumes, vec!["remove volume v", "remove network n"]),
     ] {
         let mut bench = Bench::new(&[]);
-        bench.known.insert(app(), Known { intent, ..Known::default() });
+        bench
+            .known
+            .insert(app(), Known { intent, removal: Some(Order::default()), ..Known::default() });
         let mut seen = Observation {
             containers: vec![container(1, 1, EXITED)],
             steps: Vec::new(),
@@ -494,7 +524,41 @@ fn anonymous_volumes_stay_as_long_as_their_replica() {
     bench.want(&[]);
     assert_eq!(words(&bench.step()), [""; 0], "its container is still here");
     bench.machine.handle_observed(seen(Vec::new()));
-    assert_eq!(words(&bench.step()), ["remove volume own"]);
+    assert_eq!(words(&bench.step()), ["set own aside: ReplicaLeft"]);
+}
+
+/// Returns a host with the volume `v` of an app that was removed with its volumes.
+fn removed_with_volumes(order: Order, containers: Vec<Container>) -> Bench {
+    let mut bench = Bench::new(&[]);
+    let (intent, removal) = (Intent::RemoveWithVolumes, Some(order));
+    bench.known.insert(app(), Known { intent, removal, ..Known::default() });
+    let volumes = vec![("v".to_owned(), app())];
+    bench.machine.handle_observed(Observation { containers, volumes, ..Observation::default() });
+    bench
+}
+
+#[test]
+fn down_with_volumes_leaves_spared_ones_and_reports_a_refusal() {
+    let spared = Order { spared: ["v".to_owned()].into(), is_late: false };
+    assert_eq!(words(&removed_with_volumes(spared, Vec::new()).step()), [""; 0]);
+    let mut bench = removed_with_volumes(Order::default(), Vec::new());
+    let (id, _) = bench.step()[0];
+    bench.machine.handle_finished(Moment(0), id, Err("volume is in use".to_owned().into()));
+    assert!(bench.machine.take_failed_removals().iter().eq(["v"]));
+}
+
+#[test]
+fn a_host_that_learns_late_of_down_with_volumes_sets_them_aside() {
+    let late = Order { is_late: true, ..Order::default() };
+    let mut bench = removed_with_volumes(late.clone(), Vec::new());
+    assert_eq!(words(&bench.step()), ["set v aside: Removed"]);
+    // Here it is only late because a container was slow to stop.
+    let mut bench = removed_with_volumes(Order::default(), vec![container(1, 1, EXITED)]);
+    assert_eq!(words(&bench.step()), ["remove c1.1"]);
+    bench.known.get_mut(&app()).unwrap().removal = Some(late);
+    let seen = Observation { containers: Vec::new(), ..bench.machine.seen().clone() };
+    bench.machine.handle_observed(seen);
+    assert_eq!(words(&bench.step()), ["remove volume v"]);
 }
 
 #[test]

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use super::{Finder, Note, key};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::last_run;
 use crate::model::{
-    AppName, Begins, HostId, Intent, LocalData, MountSource, SealedRevision, ServiceName,
-    clean_path,
+    AppName, Begins, HostId, LocalData, MountSource, SealedRevision, ServiceName, clean_path,
 };
 
 /// Returns the names to look for on hosts to detect such data.
 pub(super) fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<String> {
-    let before = before(view, &revision.app).into_iter().flat_map(mounts);
+    let before = last_run(view, &revision.app).into_iter().flat_map(mounts);
     let before = before.map(|mount| key(&mount.data).to_owned());
     let others = namesake(view, revision).into_iter().flat_map(|(_, volumes)| volumes);
     before.chain(others.map(|(theirs, _)| theirs)).collect()
@@ -20,7 +20,7 @@ pub(super) fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeS
 
 pub(super) fn notes(finder: &Finder<'_>) -> Vec<Note> {
     let (view, revision) = (finder.question.view, finder.question.revision);
-    let Some(before) = before(view, &revision.app) else {
+    let Some(before) = last_run(view, &revision.app) else {
         return renamed(finder).into_iter().collect();
     };
     let now = mounts(revision);
@@ -47,16 +47,6 @@ pub(super) fn notes(finder: &Finder<'_>) -> Vec<Note> {
         notes.push(Note::LeftBehind { name: key(&old.data).to_owned(), hosts, successor });
     }
     notes
-}
-
-/// Returns the last revision in which an app was running, if its data was kept.
-fn before<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedRevision> {
-    let state = view.state;
-    if state.winner(app)?.intent == Intent::RemoveWithVolumes {
-        return None;
-    }
-    let run = state.revisions(app).map(|(_, one)| one).filter(|one| one.intent == Intent::Run);
-    run.max_by_key(|one| (one.sequence, one.id()))
 }
 
 /// A volume or path mounted by a service.
@@ -122,7 +112,7 @@ fn namesake(
 ) -> Option<(AppName, Vec<(String, String)>)> {
     let others = view.state.apps().filter(|app| **app != revision.app);
     let mut found = others.filter_map(|app| {
-        let theirs = before(view, app)?;
+        let theirs = last_run(view, app)?;
         let volumes = theirs.volumes.iter().filter_map(|(key, their)| {
             let our = revision.volumes.get(key).filter(|our| !our.external && !their.external)?;
             (our.name != their.name).then(|| (their.name.clone(), our.name.clone()))

@@ -111,7 +111,7 @@ fn hostname(finder: &Finder<'_>, unit: &Unit<'_>) -> String {
 /// Returns the hosts between which the data of a replica moves: as requested by this revision, or by an earlier one
 /// whose move is not complete.
 fn moving(finder: &Finder<'_>, unit: &Unit<'_>) -> Option<ReplicaData> {
-    let Question { view, revision, found, .. } = finder.question;
+    let Question { view, revision, .. } = finder.question;
     let place = |all: &BTreeMap<String, ReplicaData>| {
         let mut places = unit.data.iter().filter_map(|data| all.get(&data.name).cloned());
         places.find(|place| place.from.is_some())
@@ -121,9 +121,7 @@ fn moving(finder: &Finder<'_>, unit: &Unit<'_>) -> Option<ReplicaData> {
     }
     let before = view.state.winner(&revision.app)?.deployment(unit.name)?;
     let before = place(&before.placement.replica_data)?;
-    let there = found.get(&before.host);
-    let has_all = there.is_some_and(|all| unit.data.iter().all(|one| all.contains_key(key(one))));
-    (!has_all).then_some(before)
+    super::is_under_way(&finder.question, &unit.data, &before.host).then_some(before)
 }
 
 /// Adds the locations to a revision, and paths on file servers. Omits locations that follow from the plan.

@@ -136,7 +136,7 @@ fn a_path_on_a_file_server_is_used_on_all_hosts_that_mount_it() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/mnt/nas")]);
     for (text, expected) in [
-        ("1:nas 2: 3:", &[][..]),
+        ("1:nas 2: 3:", &[1][..]),
         ("1:nas 3:nas", &[1, 3]),
         // Host 3 may only be down for a moment. Host 2 has other files now.
         ("1:nas 2:a 3?", &[1, 3]),
@@ -146,13 +146,43 @@ fn a_path_on_a_file_server_is_used_on_all_hosts_that_mount_it() {
         let hosts: Vec<HostId> = expected.iter().map(|n| host(*n)).collect();
         let shared: Vec<HostId> = located.shared.into_values().flatten().collect();
         assert_eq!(shared, hosts, "{text}");
-        assert_eq!(located.data.is_empty(), !hosts.is_empty(), "{text}: tied to no host");
-        if !hosts.is_empty() {
+        assert_eq!(located.data.is_empty(), hosts.len() > 1, "{text}: tied to no host");
+        if hosts.len() > 1 {
             cluster.submit(settled);
             cluster.settle();
             let plan = cluster.look(|view| view.plans[&asked.app].clone());
             assert!(plan.assignments.iter().all(|one| hosts.contains(&one.host)), "{text}");
         }
+    }
+}
+
+#[test]
+fn a_share_that_is_not_mounted_is_only_forgotten_for_local_files_after_down() {
+    let asked = app(&[bind("/mnt/nas")]);
+    for (is_down, text, is_shared) in [
+        (false, "", true),
+        (false, "1:", true),
+        (false, "1:a", true),
+        (false, "1: 2:nas", true),
+        (true, "1:", true),
+        (true, "1:a", false),
+    ] {
+        let mut cluster = Cluster::new(3);
+        let (_, settled) = look(&cluster, &asked, Some(HERE), &found("/mnt/nas", "1:nas"));
+        cluster.submit(settled);
+        cluster.settle();
+        if is_down {
+            cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
+        }
+        let (located, settled) = look(&cluster, &asked, Some(HERE), &found("/mnt/nas", text));
+        assert_eq!(located.unplaced, [], "{text}");
+        let hosts =
+            settled.deployments.values().find_map(|one| one.placement.shared.get("/mnt/nas"));
+        assert_eq!(
+            hosts.map(|hosts| hosts.contains(&host(1))),
+            is_shared.then_some(true),
+            "{text}"
+        );
     }
 }
 

@@ -4,8 +4,11 @@
 //! Of two plans that were made during a partition, the one with the last takeover of a volume knows where it is.
 
 use super::Planner;
-use crate::logic::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, TAKE_OVER, groups, successor};
+use crate::logic::shares::fencing_left;
+use crate::logic::standby::{Group, groups, successor};
 use crate::logic::targets::Target;
+use crate::logic::volumes::handover::{Handover, is_involved, never_arrived, outdated};
+use crate::logic::volumes::moves::ordered;
 use crate::model::{Assignment, HostId, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
@@ -70,21 +73,7 @@ impl<'a> Planner<'a> {
     /// Returns true if a host has been silent for so long that its services no longer write, and this side of a possible
     /// partition may decide.
     fn is_lost(&mut self, host: &HostId) -> bool {
-        let Some(report) = self.view.state.standbys_of(host) else { return false };
-        let voters = &report.voters;
-        if !(MEMBERS_MIN..=MEMBERS_MAX).contains(&voters.len()) {
-            return false;
-        }
-        // A voter counts once this host has been in contact with it for as long. Until then, the lost host may have
-        // reached that voter while this one was cut off.
-        let mut present: Vec<_> =
-            voters.iter().filter_map(|voter| self.view.present_for(voter)).collect();
-        present.sort_unstable_by(|a, b| b.cmp(a));
-        let majority = present.get(voters.len() / 2);
-        let Some((present, lost)) = majority.copied().zip(self.view.lost_for(host)) else {
-            return false;
-        };
-        let left = TAKE_OVER.saturating_sub(lost.min(present));
+        let Some(left) = fencing_left(self.view, host) else { return false };
         if !left.is_zero() {
             self.look_again(left);
         }
@@ -93,14 +82,48 @@ impl<'a> Planner<'a> {
 
     /// Returns true if a replica is on a host whose data continues elsewhere.
     pub(super) fn is_overtaken(&self, assignment: &Assignment, target: &Target<'_>) -> bool {
-        if self.takeovers.is_empty() {
+        if self.takeovers.is_empty() && !is_involved(self.view, &assignment.host) {
             return false;
         }
         let is_left = |(data, host): &(String, HostId)| {
             let takeover = self.takeovers.get(data);
             *host != assignment.host && takeover.is_some_and(|one| one.from == assignment.host)
+                || self.moved_to(data, &assignment.host).is_some()
         };
         self.pins_for(&assignment.replica, target).iter().any(is_left)
+    }
+
+    /// Returns the host with the current copy of a volume, if a host has handed it over or never got all of it.
+    fn moved_to(&self, volume: &str, host: &HostId) -> Option<&'a HostId> {
+        // The view does not have this plan's takeover yet.
+        let known = self.view.plans.get(self.app).and_then(|plan| plan.takeovers.get(volume));
+        let takeover = self
+            .takeovers
+            .get(volume)
+            .filter(|one| Some(one.number) != known.map(|one| one.number));
+        if takeover.is_some_and(|one| one.host == *host) {
+            return None;
+        }
+        let moves = || ordered(self.revision);
+        match outdated(self.view, volume, host, moves) {
+            Some(Handover::Done(to)) => Some(to),
+            Some(Handover::Pending(_)) => None,
+            None => never_arrived(self.view, volume, host, moves),
+        }
+    }
+
+    /// Corrects locations that a move has outdated, such as those from the other side of a partition.
+    pub(super) fn follow_handovers(&mut self) {
+        let mut places = self.pins.clone();
+        // An external volume has no pin while it is where `up` was run.
+        for spec in self.revision.volumes.values().filter(|spec| spec.external) {
+            places.entry(spec.name.clone()).or_insert_with(|| self.revision.origin.host.clone());
+        }
+        for (volume, host) in places {
+            if let Some(to) = self.moved_to(&volume, &host) {
+                self.pins.insert(volume, to.clone());
+            }
+        }
     }
 
     /// Returns the replica that continues with the data of an overtaken one, if another plan already has it.
@@ -115,10 +138,12 @@ impl<'a> Planner<'a> {
         theirs.max_by_key(|one| one.generation)
     }
 
-    /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot.
-    pub(super) fn may_move(&mut self, data: &str, host: &HostId) -> bool {
+    /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor
+    /// can a later one that orders no move: it may come from a host that did not know of the takeover.
+    pub(super) fn may_move(&mut self, data: &str, host: &HostId, is_order: bool) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
-        if self.revision.sequence <= takeover.sequence {
+        let stays = !is_order && !takeover.moved && self.pins.get(data) == Some(&takeover.host);
+        if stays || self.revision.sequence <= takeover.sequence {
             return false;
         }
         takeover.moved |= takeover.host != *host;

@@ -82,7 +82,9 @@ impl Planner<'_> {
             let host = deployment.placement.data_host.as_ref();
             if let Some(host) = host.filter(|host| !self.view.state.is_removed(host)) {
                 for data in self.revision.local_data(deployment) {
-                    if self.may_move(&data.name, host) {
+                    let from = deployment.placement.data_from.as_ref();
+                    let is_order = from.is_some() && from == self.pins.get(&data.name);
+                    if self.may_move(&data.name, host, is_order) {
                         self.pins.insert(data.name, host.clone());
                     }
                 }
@@ -91,6 +93,7 @@ impl Planner<'_> {
             let places = places.filter(|(_, place)| !self.view.state.is_removed(&place.host));
             self.pins.extend(places.map(|(name, place)| (name.clone(), place.host.clone())));
         }
+        self.follow_handovers();
         for (service, target) in self.targets {
             let data = match target.deployment.replicas {
                 Replicas::Count(_) if gang_of(&target.deployment).is_none() => self.pins_of(target),
@@ -109,14 +112,21 @@ impl Planner<'_> {
         }
     }
 
-    /// Moves a replica if its host had its data when it was placed. Data that is elsewhere for other reasons, such as
+    /// Moves a replica if its host had its data when it was placed, or is the source of a move. Data that is elsewhere for other reasons, such as
     /// two plans during a partition, moves no replica.
     fn follow(&mut self, mut stray: Assignment, target: &Target<'_>) {
         let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
         let mut before = before.filter(|one| one.generation == stray.generation);
         let placed_by = before.next().map(|one| one.revision.clone());
-        let Some(placed_by) = placed_by.filter(|by| by != target.revision.id()) else { return };
-        if self.view.is_gone(&stray.host) {
+        let placement = &target.deployment.placement;
+        let own = self.pins_of_replica(stray.replica.index, target);
+        let own = own.iter().filter_map(|(name, _)| placement.replica_data.get(name));
+        let mut sources = own.map(|place| &place.from).chain([&placement.data_from]);
+        // A move only completes once all replicas have left, so they cannot take turns.
+        let is_ordered = sources.any(|from| from.as_ref() == Some(&stray.host));
+        let placed_by = placed_by.filter(|by| is_ordered || by != target.revision.id());
+        let Some(placed_by) = placed_by else { return };
+        if is_ordered || self.view.is_gone(&stray.host) {
             self.assignments.remove(&stray.replica);
             self.waiting.remove(&stray.replica.to_string());
             self.load.remove(&stray.host, &stray.replica, &target.deployment, &stray.devices);

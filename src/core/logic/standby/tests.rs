@@ -1,9 +1,9 @@
 //! Which volumes are copied where, in small clusters.
 
-use super::work::work;
+use super::work::{Work, work};
 use super::*;
 use crate::logic::testing::{Cluster, bind, deployment, host, revision, volume};
-use crate::model::{HostStandbys, Mount};
+use crate::model::{Availability, HostStandbys, Mount};
 
 fn with(mounts: &[Mount]) -> Deployment {
     let mut one = deployment("a", 1);
@@ -119,9 +119,28 @@ fn each_host_knows_what_to_copy_and_what_to_remove() {
         _ => assert_eq!(orders[0].from, host(from)),
     }
     // This host has both the volume and an old copy of it.
-    let mut alone = Cluster::new(1);
-    shop(&mut alone);
-    alone.stands_by(1, &copy(2, 0));
-    let found = alone.look(|view| work(view, WallSeconds(0)));
+    let mut other = Cluster::new(2);
+    other.kill(2);
+    assert_eq!(shop(&mut other), 1);
+    other.revive(2);
+    other.stands_by(1, &copy(2, 0));
+    other.stands_by(2, &copy(1, 0));
+    let found = other.look(|view| work(view, WallSeconds(0)));
     assert!(found.orders.is_empty() && found.unneeded.iter().eq(["shop_data"]), "{found:?}");
+}
+
+#[test]
+fn the_copy_from_a_removed_host_is_neither_deleted_nor_overwritten() {
+    // The service starts again with an empty volume: on the host of the copy, or on another one.
+    for (away, next) in [(3, 1), (1, 3)] {
+        let mut cluster = Cluster::new(3);
+        cluster.remove(2);
+        cluster.change(away, |facts| facts.availability = Availability::Drain);
+        assert_eq!(shop(&mut cluster), next);
+        cluster.change(away, |facts| facts.availability = Availability::Active);
+        cluster.stands_by(1, &copy(2, 0));
+        let found = cluster.look(|view| work(view, WallSeconds(0)));
+        let orphaned = ["shop_data".to_owned()].into();
+        assert_eq!(found, Work { orphaned, ..Work::default() }, "on host {next}");
+    }
 }

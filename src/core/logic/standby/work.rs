@@ -8,7 +8,8 @@ use std::time::Duration;
 use super::{Group, groups, keepers};
 use crate::logic::view::ClusterView;
 use crate::model::{
-    AppName, HostId, Intent, Liveness, SealedRevision, Takeover, VolumeSpec, WallSeconds,
+    AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
+    WallSeconds,
 };
 
 /// Volumes of another host to copy.
@@ -50,6 +51,8 @@ pub struct Work {
     pub orders: Vec<Order>,
     /// Names of copies to remove.
     pub unneeded: BTreeSet<String>,
+    /// Names of copies to set aside instead of updating or removing them, because the original is lost.
+    pub orphaned: BTreeSet<String>,
     /// Volumes to put aside.
     pub former: Vec<Former>,
 }
@@ -108,7 +111,24 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
     // The volumes of an app that does not run are kept, and so are their copies.
     let is_unneeded = |name: &&String| running.contains_key(name) && !kept.contains(*name);
     work.unneeded = own.copies.keys().filter(is_unneeded).cloned().collect();
+    for (name, copy) in &own.copies {
+        let is_at_risk =
+            work.unneeded.contains(name) || work.orders.iter().any(|order| order.name == *name);
+        if is_at_risk && is_orphaned(view, copy) {
+            work.unneeded.remove(name);
+            work.orders.retain(|order| order.name != *name);
+            work.orphaned.insert(name.clone());
+        }
+    }
     work
+}
+
+/// Returns true if the host with the original of a copy is lost, and no other copy has taken over from it.
+fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
+    let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
+    let mut takeovers = takeovers.filter(|(volume, _)| copy.volumes.contains(*volume));
+    let is_lost = view.state.is_removed(&copy.from) || view.liveness(&copy.from) != Liveness::Alive;
+    is_lost && !takeovers.any(|(_, takeover)| takeover.number > copy.number)
 }
 
 fn order(

@@ -38,7 +38,9 @@ fn said(operations: &[(OperationId, Operation)]) -> Vec<String> {
         Operation::Resize { container, to: _ } => format!("resize {container}"),
         Operation::Reload { container, files: _ } => format!("reload {container}"),
         Operation::Remove { container, farewell: _ } => format!("remove {container}"),
-        Operation::RemoveNetwork { name } | Operation::RemoveVolume { name } => name.clone(),
+        Operation::RemoveNetwork { name }
+        | Operation::RemoveVolume { name }
+        | Operation::SetVolumeAside { name, .. } => name.clone(),
     };
     operations.iter().map(one).collect()
 }

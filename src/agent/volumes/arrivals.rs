@@ -1,0 +1,86 @@
+//! Completes moves to this host without waiting for a container or for the command line.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::aside::{Reason, is_empty, set_folder_aside};
+use super::find;
+use crate::agent::cluster::Cluster;
+use crate::docker::{CreateVolume, Engine};
+use crate::logic::core::Core;
+use crate::logic::operation::Failure;
+use crate::logic::volumes::handover;
+use crate::logic::volumes::moves::{self, Move};
+
+/// How often this host looks for moves that it can complete.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause after an attempt that failed.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Runs until the agent stops.
+pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let Ok((ready, cancelled)) = cluster.core.look(work).await else { return };
+        for volume in cancelled {
+            if let Err(Failure { reason, .. }) = cluster.cancel_move(&volume).await {
+                tracing::info!(volume, reason, "cannot remove the copy of a cancelled move yet");
+            }
+        }
+        for (one, address) in ready {
+            let volume = one.spec.name.clone();
+            let result = cluster.finish_move(one, address).await;
+            cluster.observer.look().await;
+            if let Err(Failure { reason, .. }) = result {
+                tracing::warn!(volume, reason, "cannot complete the move of a volume");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// Returns the moves to complete, and the volumes of cancelled ones. Cheap while nothing arrives.
+fn work(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) {
+    let mut volumes = core.machine().seen().volumes.iter();
+    if !volumes.any(|(name, _)| moves::destination(name).is_some()) {
+        return Default::default();
+    }
+    let view = core.view();
+    (moves::arrivals(&view), handover::cancelled(&view))
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Removes an incomplete copy, which tells its source that it still has the current one.
+    async fn cancel_move(&self, name: &str) -> Result<(), Failure> {
+        let (engine, _turn) = (&*self.engine, self.mover.turn(name)?);
+        let all = engine.volumes().await?;
+        let labels = |name: &str| all.iter().find(|one| one.name == name);
+        let Some(copy) = labels(&moves::incoming(name)) else { return Ok(()) };
+        if let Some(volume) = labels(name) {
+            if (&volume.app, &volume.key) != (&copy.app, &copy.key) {
+                return Ok(());
+            }
+            // The agent died around the rename. An empty volume must not count as the complete one.
+            if is_empty(&find(engine, name).await?.folder).await? {
+                engine.remove_volume(name).await?;
+            }
+        }
+        engine.remove_volume(&copy.name).await?;
+        self.observer.look().await;
+        Ok(())
+    }
+
+    async fn finish_move(&self, one: Move, address: Option<SocketAddr>) -> Result<(), Failure> {
+        let volume = CreateVolume { app: one.app.to_string(), key: one.key, spec: one.spec };
+        if let Some(address) = address {
+            return self.mover.complete(&volume, &(one.from, address), &self.core, None).await;
+        }
+        let name = volume.spec.name.as_str();
+        let _turn = self.mover.turn(name)?;
+        let Some(copy) = self.mover.begun(&volume).await? else { return Ok(()) };
+        let now = self.core.now().wall;
+        set_folder_aside(&*self.engine, (name, copy.folder), Reason::Incomplete, now).await?;
+        self.mover.remove_incoming(&volume).await
+    }
+}

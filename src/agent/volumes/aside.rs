@@ -1,0 +1,113 @@
+//! Sets data aside instead of deleting it. See [`crate::logic::volumes::aside`].
+//!
+//! Data only moves by renames on one file system, so it is complete under one name at every moment.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::{find, rename};
+use crate::docker::{CreateVolume, Engine};
+use crate::logic::operation::Failure;
+pub(in crate::agent) use crate::logic::volumes::aside::Reason;
+use crate::logic::volumes::aside::{APP, Aside};
+use crate::model::{VolumeSpec, WallSeconds};
+
+/// Creates an empty volume for data of the volume `original`. Returns its name and folder.
+///
+/// # Errors
+///
+/// If Docker does not respond.
+pub(in crate::agent) async fn create<E: Engine>(
+    engine: &E,
+    original: &str,
+    reason: Reason,
+    at: WallSeconds,
+) -> Result<(String, PathBuf), Failure> {
+    let mut aside = Aside { original: original.to_owned(), reason, at };
+    while engine.volume(&aside.name()).await?.is_some() {
+        aside.at.0 += 1;
+    }
+    let name = aside.name();
+    let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
+    let volume = CreateVolume { app: APP.to_owned(), key: reason.key().to_owned(), spec };
+    engine.ensure_volume(&volume).await?;
+    let folder = find(engine, &name).await?.folder;
+    Ok((name, folder))
+}
+
+/// Moves a folder with data of the volume `original` into a new volume. Returns its new path, or `None` if it is empty.
+///
+/// # Errors
+///
+/// If Docker does not respond, or the folder is on another file system. It then stays where it is.
+pub(in crate::agent) async fn set_folder_aside<E: Engine>(
+    engine: &E,
+    (original, content): (&str, PathBuf),
+    reason: Reason,
+    at: WallSeconds,
+) -> Result<Option<PathBuf>, Failure> {
+    if is_empty(&content).await? {
+        return Ok(None);
+    }
+    let (name, folder) = create(engine, original, reason, at).await?;
+    if let Err(failure) = rename(content, folder.clone()).await {
+        // The rename may have succeeded, and only the sync have failed.
+        if is_empty(&folder).await? {
+            engine.remove_volume(&name).await?;
+        }
+        return Err(failure);
+    }
+    tracing::warn!(volume = original, aside = name, "set aside: {}", reason.describe());
+    Ok(Some(folder))
+}
+
+/// Removes a volume, and keeps its data in a new one. Returns the folder of that, or `None` if there is no data.
+///
+/// # Errors
+///
+/// If a container uses the volume, or only its driver can access the data.
+pub(in crate::agent) async fn set_aside<E: Engine>(
+    engine: &E,
+    name: &str,
+    reason: Reason,
+    at: WallSeconds,
+) -> Result<Option<PathBuf>, Failure> {
+    if engine.volume(name).await?.is_none() {
+        return Ok(None);
+    }
+    if let Some(user) = engine.volume_users(name).await?.first() {
+        return Err(format!("container `{user}` still uses volume `{name}`").into());
+    }
+    let volume = find(engine, name).await?;
+    if volume.driver != "local" {
+        return Err(format!("cannot set volume `{name}` aside: it has a driver").into());
+    }
+    // With options, the data is outside the volume and stays there.
+    let folder = match volume.options.is_empty() {
+        true => set_folder_aside(engine, (name, volume.folder), reason, at).await?,
+        false => None,
+    };
+    // Docker Compose may have created it.
+    engine.discard_volume(name).await?;
+    Ok(folder)
+}
+
+/// Returns true if a folder has no entries, or does not exist.
+pub(super) async fn is_empty(folder: &Path) -> Result<bool, Failure> {
+    let first = async { tokio::fs::read_dir(folder).await?.next_entry().await };
+    match first.await {
+        Ok(entry) => Ok(entry.is_none()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(format!("cannot read `{}`: {error}", folder.display()).into()),
+    }
+}
+
+/// Returns the data that was set aside on this host.
+///
+/// # Errors
+///
+/// If Docker does not respond.
+pub(super) async fn list<E: Engine>(engine: &E) -> Result<Vec<Aside>, Failure> {
+    let all = engine.volumes().await?;
+    Ok(all.iter().filter_map(|one| Aside::of(&one.name, &one.app, &one.key)).collect())
+}

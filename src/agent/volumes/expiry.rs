@@ -1,0 +1,65 @@
+//! Deletes data that was set aside when it is due. [`crate::logic::volumes::aside`] decides.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::aside::list;
+use crate::agent::cluster::Cluster;
+use crate::api::{Happening, HappeningKind};
+use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::logic::operation::Failure;
+use crate::logic::volumes::aside::{APP, due};
+
+/// How often this host looks for data that is due.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the disk has to be full before data is deleted early. Unused images go first.
+const DISK_FULL_DELAY: Duration = Duration::from_secs(120);
+
+/// Deletes data when it is due, until the agent stops.
+pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
+    let mut full_since: Option<Instant> = None;
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let look = |core: &Core| {
+            let has_any = core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
+            let mut hosts = core.state().hosts();
+            (has_any, hosts.any(|(host, facts)| host == core.me() && facts.disk_full))
+        };
+        let Ok((has_any, is_full)) = cluster.core.look(look).await else { return };
+        full_since = is_full.then(|| full_since.unwrap_or_else(Instant::now));
+        let is_full = full_since.is_some_and(|since| since.elapsed() >= DISK_FULL_DELAY);
+        if has_any && let Err(failure) = cluster.delete_due(is_full).await {
+            tracing::info!(reason = failure.reason, "cannot delete data that was set aside");
+        }
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    async fn delete_due(&self, is_disk_full: bool) -> Result<(), Failure> {
+        let (now, mut all) = (self.core.now().wall, list(&*self.engine).await?);
+        // A user may have mounted it to look at the data.
+        let volumes = self.engine.local_volumes(false).await?;
+        let mounted = volumes.iter().filter(|one| !one.containers.is_empty());
+        all.retain(|aside| mounted.clone().all(|one| one.name != aside.name()));
+        for aside in due(&all, now, is_disk_full) {
+            let name = aside.name();
+            let _turn = self.mover.turn(&name)?;
+            self.engine.remove_volume(&name).await?;
+            let cause = match aside.expires().is_some_and(|at| at <= now) {
+                true => "it has expired",
+                false => "the disk is full",
+            };
+            let message = format!("deleted `{name}` ({}): {cause}", aside.reason.describe());
+            tracing::warn!("{message}");
+            let host = self.settings.name.clone();
+            let (kind, subject) = (HappeningKind::HostChanged, host.clone());
+            self.events.report(Happening { at: now.0, host, kind, subject, app: None, message });
+            self.observer.look().await;
+            self.observer.refresh().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! Puts data that was set aside back into its volume, on whichever host that is now. The data that it replaces is set
+//! aside in turn.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_sync::Pass;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::aside::{self, Reason};
+use super::{COPY_TIMEOUT, STOP, await_release, blocking, find, rename, sync_parents};
+use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
+use crate::agent::rpc::{Answer, Request};
+use crate::api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
+use crate::docker::Engine;
+use crate::logic::core::{Core, Freeze};
+use crate::logic::operation::Failure;
+use crate::logic::volumes::aside::{APP, split};
+use crate::model::{HostId, WallSeconds};
+
+/// Maximum wait for the services to start again.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl<E: Engine> Agent<E> {
+    /// Recovers data that was set aside, or only returns what would happen. Returns `None` for any other volume.
+    pub(super) async fn recover_from_here(
+        &self,
+        cluster: &Cluster<E>,
+        request: &PromoteVolume,
+    ) -> Result<Option<VolumePromoted>, ApiError> {
+        if split(&request.volume).is_none() {
+            return Ok(None);
+        }
+        let found = prepare(&self.volumes().await?, request, cluster.core.now().wall)?;
+        let Some(found) = found.as_ref().filter(|_| !request.dry_run) else { return Ok(found) };
+        let names = [found.from.clone(), found.host.clone()];
+        let ids = move |core: &Core| {
+            names.map(|name| {
+                let mut hosts = core.state().hosts();
+                hosts.find(|(_, facts)| facts.name == name).map(|(id, _)| id.clone())
+            })
+        };
+        let [Some(from), Some(to)] = cluster.core.look(ids).await? else {
+            return Err(ApiError::cluster("a host has left in the meantime"));
+        };
+        let name = request.volume.clone();
+        if to == cluster.host {
+            cluster.recover(&name, from).await?;
+            return Ok(Some(found.clone()));
+        }
+        match self.ask(cluster, &to, &Request::RecoverVolume { name, from }, COPY_TIMEOUT).await {
+            Ok(Answer::Promoted) => Ok(Some(found.clone())),
+            Ok(_) => Err(ApiError::cluster("unexpected type of response")),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Finds the data and the volume that it belongs to. In the result, `from` has the former and `host` the latter.
+fn prepare(
+    all: &ClusterVolumes,
+    request: &PromoteVolume,
+    now: WallSeconds,
+) -> Result<Option<VolumePromoted>, ApiError> {
+    let name = &request.volume;
+    let Some((original, at)) = split(name) else { return Ok(None) };
+    let named = |name: &str| -> Vec<(&String, &VolumeView)> {
+        let all = all.hosts.iter().flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
+        all.filter(|(_, view)| view.volume.name == name).collect()
+    };
+    let mut sources = named(name);
+    if sources
+        .iter()
+        .any(|(_, view)| view.volume.app.as_ref().is_none_or(|app| app.as_str() != APP))
+    {
+        return Ok(None);
+    }
+    sources.retain(|(host, _)| request.host.as_ref().is_none_or(|only| only == *host));
+    let (from, source) = match sources[..] {
+        [one] => one,
+        [] => {
+            return Err(ApiError::user(format!("no host that responds has volume `{name}`"))
+                .hint("run `muster volume ls` to see all volumes"));
+        }
+        [..] => {
+            return Err(ApiError::user(format!("several hosts have a volume `{name}`"))
+                .hint(format!("name one of them: `muster volume promote {name} HOST`")));
+        }
+    };
+    let mut targets = named(original);
+    targets.retain(|(_, view)| view.used_on.is_none() && view.needed().is_some());
+    if targets.len() > 1 {
+        // Each host has its own.
+        targets.retain(|(host, _)| *host == from);
+    }
+    let target = targets
+        .first()
+        .and_then(|(host, view)| Some((*host, view.apps.first().or(view.volume.app.as_ref())?)));
+    let (host, app) = target.ok_or_else(|| {
+        ApiError::user(format!("no app uses volume `{original}` on a host that responds"))
+            .hint("start its app with `muster up` first")
+    })?;
+    Ok(Some(VolumePromoted {
+        app: app.clone(),
+        volume: name.clone(),
+        volumes: [original.to_owned()].into(),
+        host: host.clone(),
+        from: from.clone(),
+        copied: at.0,
+        age_seconds: now.0.saturating_sub(at.0),
+        size: source.volume.size.unwrap_or_default(),
+    }))
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Puts the data in the volume `name` of host `from` back into its original on this host.
+    pub(in crate::agent) async fn recover(&self, name: &str, from: HostId) -> Result<(), ApiError> {
+        let (original, _) =
+            split(name).ok_or_else(|| ApiError::user(format!("`{name}` was not set aside")))?;
+        let _permit = self.backing_up.try_acquire().map_err(|_| {
+            ApiError::user("the host is backing up or restoring volumes")
+                .hint("run `muster backup ls` to see its progress, and try again afterwards")
+        })?;
+        let (volume, host) = (original.to_owned(), from.clone());
+        let look = move |core: &Core| {
+            let is_anonymous =
+                core.machine().seen().own_volumes.iter().any(|(own, _)| *own == volume);
+            (is_anonymous, core.membership().address(&host))
+        };
+        let (is_anonymous, address) = self.core.look(look).await?;
+        let users = self.engine.volume_users(original).await;
+        let users = users.map_err(|error| ApiError::cluster(error.sentence()))?;
+        if let Some(user) = users.first().filter(|_| is_anonymous) {
+            return Err(ApiError::user(format!("container `{user}` uses volume `{original}`"))
+                .hint("stop its service with `muster stop` first"));
+        }
+        let remote = match address.filter(|_| from != self.host) {
+            Some(address) => Some((from, address)),
+            None if from == self.host => None,
+            None => return Err(ApiError::cluster(format!("host `{from}` is not a known member"))),
+        };
+        let result = self.put_back(name, original, remote).await;
+        self.observer.look().await;
+        result.map_err(|failure| ApiError::cluster(failure.reason))?;
+        if !users.is_empty() {
+            self.await_users(original).await;
+        }
+        Ok(())
+    }
+
+    async fn put_back(
+        &self,
+        name: &str,
+        original: &str,
+        remote: Option<(HostId, SocketAddr)>,
+    ) -> Result<(), Failure> {
+        let (engine, now) = (&*self.engine, self.core.now().wall);
+        let _turns = (self.mover.turn(original)?, self.mover.turn(name)?);
+        let current = find(engine, original).await?;
+        if current.driver != "local" || !current.options.is_empty() {
+            return Err(format!("volume `{original}` has a driver or driver options").into());
+        }
+        let Some(host) = remote else {
+            await_release(engine, name, Duration::ZERO).await?;
+            self.swap(original, find(engine, name).await?.folder, current.folder).await?;
+            return engine.remove_volume(name).await.map_err(Failure::from);
+        };
+        let (copy, folder) = aside::create(engine, original, Reason::Incomplete, now).await?;
+        let result = async {
+            self.mover.copy((name, folder.clone()), &host, Pass::Last, &Arc::default()).await?;
+            self.swap(original, folder, current.folder).await
+        };
+        let result = result.await;
+        engine.remove_volume(&copy).await?;
+        result
+    }
+
+    /// Makes a folder the content of a volume while its services are stopped. After a crash, the volume has either its
+    /// old or its new content, and the other one is set aside.
+    async fn swap(&self, volume: &str, new: PathBuf, current: PathBuf) -> Result<(), Failure> {
+        let (engine, now) = (&*self.engine, self.core.now().wall);
+        let swap = async {
+            await_release(engine, volume, STOP).await?;
+            let created = aside::create(engine, volume, Reason::Replaced, now).await;
+            let (_, spare) = created.map_err(|failure| failure.reason)?;
+            rename(new, spare.clone()).await.map_err(|failure| failure.reason)?;
+            let exchange = move || {
+                renameat_with(CWD, &spare, CWD, &current, RenameFlags::EXCHANGE)?;
+                sync_parents([&spare, &current])
+            };
+            blocking(exchange).await.map_err(|error| format!("cannot exchange folders: {error}"))
+        };
+        let frozen = BTreeMap::from([(volume.to_owned(), Freeze::Everyone)]);
+        self.while_frozen(frozen, swap).await.map_err(Failure::from)
+    }
+
+    /// Waits until a container uses a volume again. Until then, other hosts may still see the old ones as running.
+    async fn await_users(&self, volume: &str) {
+        let started = async {
+            while self.engine.volume_users(volume).await.is_ok_and(|users| users.is_empty()) {
+                tokio::time::sleep(super::LOOK).await;
+            }
+        };
+        // The client goes on to wait for the services, and reports why they do not start.
+        let _ = tokio::time::timeout(START_TIMEOUT, started).await;
+    }
+}

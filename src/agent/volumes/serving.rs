@@ -1,0 +1,92 @@
+//! Sends volumes of this host to other hosts.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use muster_sync::Pass;
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::SyncIoBridge;
+
+use super::{STOP, aside, await_release, blocking, note};
+use crate::agent::cluster::Cluster;
+use crate::docker::Engine;
+use crate::logic::core::{Core, StandbyNews};
+use crate::logic::volumes::handover::other_recipient;
+use crate::model::HostId;
+use crate::swarm::{RecvStream, SendStream};
+
+/// Sends a volume to another host. If `last` is set, first hands it over.
+pub(in crate::agent) async fn serve<E: Engine>(
+    cluster: &Cluster<E>,
+    peer: HostId,
+    (name, last): (&str, bool),
+    mut to: SendStream,
+    from: RecvStream,
+) {
+    let folder = folder(cluster, name, last.then_some(peer)).await;
+    let sent = match folder {
+        Ok(folder) => {
+            let (from, to) = (SyncIoBridge::new(from), SyncIoBridge::new(to));
+            let pass = if last { Pass::Last } else { Pass::Early };
+            blocking(move || send(&folder, pass, from, to)).await
+        }
+        Err(reason) => {
+            let mut message = Vec::new();
+            muster_sync::refuse(&mut message, reason).expect("a vector accepts everything");
+            match to.write_all(&message).await {
+                Ok(()) => to.shutdown().await,
+                Err(error) => Err(error),
+            }
+        }
+    };
+    if let Err(error) = sent {
+        tracing::info!(volume = name, %error, "cannot send a volume to another host");
+    }
+}
+
+fn send(
+    folder: &Path,
+    pass: Pass,
+    from: SyncIoBridge<RecvStream>,
+    mut to: SyncIoBridge<SendStream>,
+) -> io::Result<()> {
+    muster_sync::send(folder, pass, from, &mut to)?;
+    to.shutdown()
+}
+
+/// Returns the folder of a volume, after handing it over if it moves to a host.
+async fn folder<E: Engine>(
+    cluster: &Cluster<E>,
+    name: &str,
+    to: Option<HostId>,
+) -> Result<PathBuf, String> {
+    let engine = &*cluster.engine;
+    let volume = engine.volume(name).await.map_err(|error| error.sentence())?;
+    let folder = volume.map(|volume| volume.folder).filter(|folder| folder.is_absolute());
+    let folder = folder.ok_or_else(|| "the host has no such volume".to_owned())?;
+    let Some(to) = to else { return Ok(folder) };
+    await_release(engine, name, STOP).await?;
+    // Data that was set aside is only read.
+    if aside::list(engine)
+        .await
+        .map_err(|failure| failure.reason)?
+        .iter()
+        .any(|one| one.name() == name)
+    {
+        return Ok(folder);
+    }
+    // A restore must not swap the content in the middle of a handover.
+    let _turn = cluster.mover.wait_for_turn(name, STOP).await.map_err(|failure| failure.reason)?;
+    let (volume, host) = (name.to_owned(), to.clone());
+    let other = move |core: &Core| {
+        let view = core.view();
+        other_recipient(&view, &volume, &host).map(|other| view.host_name(other))
+    };
+    if let Some(other) = cluster.core.look(other).await.map_err(|error| error.message)? {
+        return Err(format!("the host has handed it over to `{other}`"));
+    }
+    note(&cluster.core, StandbyNews::HandedOver(name.to_owned(), to)).await?;
+    // A container may have been starting.
+    await_release(engine, name, STOP).await?;
+    Ok(folder)
+}

@@ -1,0 +1,79 @@
+//! Keeps containers away from volumes that this host has handed over to another one.
+
+use super::{Core, Effect};
+use crate::logic::host::Desired;
+use crate::logic::view::ClusterView;
+use crate::logic::volumes::handover::{Handover, awaits_takeover, is_involved, outdated, valid};
+use crate::logic::volumes::moves;
+use crate::model::{Fact, Held, Hold, HostStandbys, RecordKey};
+
+/// Stops the replicas whose copy of a volume is not the current one.
+pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
+    if !is_involved(view, view.me) {
+        return;
+    }
+    for item in desired {
+        let replica = &item.assignment.replica;
+        let revision = view.state.revision(&replica.app, &item.assignment.revision);
+        let Some(revision) = revision else { continue };
+        let own = revision.replica_data(&item.deployment, replica.index);
+        let mut data = revision.local_data(&item.deployment).into_iter().chain(own);
+        let planned = || moves::planned(view, &replica.app);
+        let reason = data.find_map(|data| {
+            if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
+                return Some(
+                    "waiting for another app to continue with the standby copy of its volume",
+                );
+            }
+            outdated(view, &data.name, view.me, planned).map(|found| match found {
+                Handover::Done(_) => "its volume has moved to another host",
+                Handover::Pending(_) => {
+                    "its volume may have moved; waiting for the host that was receiving it"
+                }
+            })
+        });
+        if reason.is_some() {
+            let stopped = Hold { state: Held::Stopped, timeout: None };
+            item.hold = Some(item.hold.filter(|hold| hold.state.is_stopped()).unwrap_or(stopped));
+            item.kept_out = reason;
+        }
+    }
+}
+
+impl Core {
+    /// Ends takeovers from this host whose volume is in use here again, for example after `down -v` and `up`. Otherwise,
+    /// the next move would set the current data aside.
+    pub(super) fn close_takeovers(&mut self, out: &mut Vec<Effect>) {
+        let own = self.state.standbys_of(&self.me);
+        let back = self.state.plans().flat_map(|plan| {
+            let all = plan.takeovers.iter();
+            all.filter(|(volume, one)| {
+                one.from == self.me && plan.pins.get(*volume) == Some(&self.me)
+            })
+        });
+        let open = back.filter(|(volume, one)| {
+            own.and_then(|own| own.done.get(*volume)).is_none_or(|done| *done < one.number)
+        });
+        let open: Vec<(String, u64)> =
+            open.map(|(volume, one)| (volume.clone(), one.number)).collect();
+        if !open.is_empty() {
+            let mut report = own.cloned().unwrap_or_default();
+            report.done.extend(open);
+            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        }
+    }
+
+    /// Forgets handovers that no longer apply, and all of them if an older version has run since: it moves volumes
+    /// without updating them.
+    pub(super) fn tidy_handovers(&mut self, out: &mut Vec<Effect>) {
+        let follows_older = std::mem::take(&mut self.follows_older_version);
+        let own = self.state.standbys_of(&self.me).filter(|own| !own.handed_over.is_empty());
+        let Some(own) = own else { return };
+        let mut handed_over = valid(&self.view());
+        handed_over.retain(|_, _| !follows_older);
+        if handed_over != own.handed_over {
+            let report = HostStandbys { handed_over, ..own.clone() };
+            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        }
+    }
+}

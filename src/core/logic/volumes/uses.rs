@@ -1,0 +1,92 @@
+//! Which apps need a volume, and which host has the copy that they use.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::moves;
+use crate::logic::view::ClusterView;
+use crate::model::{AppName, Begins, HostId, Intent, Liveness, Plan};
+
+/// How apps use a volume.
+#[derive(Debug, Clone, Default)]
+pub struct Use {
+    /// Apps that need it.
+    pub apps: BTreeSet<AppName>,
+    /// The host with the copy that they use.
+    pub host: Option<HostId>,
+    /// Whether it belongs to a replica that its service no longer has.
+    pub is_spare: bool,
+    /// Whether that host is not alive, so that an old copy may be all that is left.
+    pub is_at_risk: bool,
+}
+
+/// Returns how running apps use volumes, by their name on this host.
+pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
+    let state = view.state;
+    let moving = moves::in_progress(view);
+    // During a move, the previous host still has the only complete copy.
+    let has = |host: &&HostId, name: &str| {
+        view.hosts.get(*host).is_some_and(|host| host.facts.volumes.contains(name))
+            && moving.iter().all(|one| one.spec.name != name)
+    };
+    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    let mut needed: BTreeMap<String, Use> = BTreeMap::new();
+    for one in &moving {
+        let copy = needed.entry(moves::incoming(&one.spec.name)).or_default();
+        copy.apps.insert(one.app.clone());
+    }
+    for app in state.apps() {
+        let pins = state.plan(app).map(|plan| &plan.pins);
+        let winner = state.winner(app).filter(|winner| winner.intent == Intent::Run);
+        let Some(winner) = winner else { continue };
+        for key in winner.volumes.keys() {
+            let current = winner.volume_names(key, 0, here);
+            // Each replica with a volume of its own has an entry there, so none had a higher number.
+            let most = pins.map_or(0, |pins| u32::try_from(pins.len()).unwrap_or(u32::MAX));
+            for name in winner.volume_names(key, most, here) {
+                let pinned = pins.and_then(|pins| pins.get(&name));
+                let (is_current, is_known) = (current.contains(&name), pinned.is_some());
+                if !is_current && !is_known {
+                    continue;
+                }
+                let pinned = pinned.filter(|host| has(host, &name)).cloned();
+                let Use { apps, host, is_spare, is_at_risk } = needed.entry(name).or_default();
+                *is_at_risk |=
+                    pinned.as_ref().is_some_and(|one| view.liveness(one) != Liveness::Alive);
+                apps.extend(is_current.then(|| app.clone()));
+                *is_spare |= !is_current;
+                *host = host.take().or(pinned);
+            }
+        }
+    }
+    needed
+}
+
+/// Returns the volumes of an app whose current copy is on a host.
+pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSet<String> {
+    let pinned = plan.pins.iter().filter(|(_, pinned)| *pinned == host);
+    // The plan already has these on their new host.
+    let leaving = moves::in_progress(view).into_iter();
+    let leaving = leaving.filter(|one| one.app == plan.app && one.from == *host);
+    // An external volume has no pin while it is where `up` was run.
+    let last = super::last_run(view, &plan.app).filter(|last| last.origin.host == *host);
+    let external = last.into_iter().flat_map(|last| {
+        let data = last.all_deployments().flat_map(|(_, one)| last.local_data(one));
+        data.filter(|data| data.begins == Begins::Before && data.path.is_none())
+    });
+    let external = external.map(|data| data.name).filter(|name| !plan.pins.contains_key(name));
+    let pinned = pinned.map(|(name, _)| name.clone());
+    pinned.chain(leaving.map(|one| one.spec.name)).chain(external).collect()
+}
+
+/// Returns another running app that mounts one of these volumes.
+pub fn other_user<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+    volumes: &BTreeSet<String>,
+) -> Option<&'a AppName> {
+    let mut others = super::of_other_apps(view, app).into_iter();
+    let found = others.find(|(other, theirs)| {
+        view.state.winner(&other.app) == Some(*other) && !theirs.is_disjoint(volumes)
+    });
+    found.map(|(other, _)| &other.app)
+}

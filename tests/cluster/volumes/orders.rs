@@ -1,0 +1,210 @@
+//! Orders of everyday commands that must not lose data, or go back to old data.
+
+use std::path::PathBuf;
+
+use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, wait_for};
+
+/// A service that takes a while to stop if it finds the file `slow`.
+const SHOP: &str = "services:
+  db:
+    image: busybox:1
+    command: [sh, -c, 'trap \"while [ -e /data/slow ]; do sleep 0.2; done; exit\" TERM; sleep 1d & wait']
+    stop_grace_period: 5m
+    volumes: ['data:/data']
+volumes:
+  data:
+";
+
+/// An app on two hosts. Commands run on `h1`.
+struct App<'a> {
+    cluster: &'a Cluster,
+    folder: PathBuf,
+}
+
+impl<'a> App<'a> {
+    fn new(cluster: &'a Cluster, name: &str, text: &str) -> Self {
+        Self { cluster, folder: cluster.compose(name, text) }
+    }
+
+    fn run(&self, line: &str) -> Ended {
+        self.cluster.muster_in("h1", &self.folder, &line.split(' ').collect::<Vec<_>>())
+    }
+
+    #[track_caller]
+    fn refuses(&self, line: &str, why: &str) {
+        let ended = self.run(line);
+        assert!(ended.code != 0 && ended.stderr.contains(why), "{line}: {ended:?}");
+    }
+
+    /// Runs a script in the container, which may be paused for an update of its standby copy.
+    #[track_caller]
+    fn exec(&self, script: &str) -> String {
+        let mut last = None;
+        wait_for("the container is not paused", SOON, || {
+            let command = ["exec", "-T", "db", "sh", "-c", script];
+            let ended = self.cluster.muster_in("h1", &self.folder, &command);
+            let Ended { stdout, stderr, .. } = last.insert(ended);
+            !stderr.contains("paused") && !stdout.contains("paused")
+        });
+        last.expect("it was awaited").success()
+    }
+
+    #[track_caller]
+    fn append(&self, word: &str) {
+        self.exec(&format!("echo {word} >>/data/log"));
+    }
+
+    #[track_caller]
+    fn log(&self) -> String {
+        self.exec("cat /data/log").replace('\n', " ")
+    }
+
+    /// Moves the volume to a host, wherever it is now.
+    #[track_caller]
+    fn move_to(&self, host: &str) {
+        self.run(&format!("volume mv --replace shop_data {host}")).success();
+    }
+
+    /// Waits for a line of `volume ls`, and returns the name of its volume.
+    #[track_caller]
+    fn await_volume(&self, host: &str, state: &str) -> String {
+        let mut name = None;
+        wait_for(&format!("{host} has a volume with `{state}`"), LATER, || {
+            let list = self.run("volume ls").stdout;
+            let found = list
+                .lines()
+                .find(|line| line.split_whitespace().nth(1) == Some(host) && line.contains(state));
+            name = found.and_then(|line| line.split(' ').next()).map(str::to_owned);
+            name.is_some()
+        });
+        name.expect("it was awaited")
+    }
+
+    /// Waits until the standby copy on `h1` has a word in its log.
+    #[track_caller]
+    fn await_copy(&self, word: &str) {
+        let log = "/var/lib/docker/volumes/shop_data.standby/_data/shop_data/log";
+        wait_for("the copy is up to date", LATER, || {
+            self.cluster.exec("h1", &["grep", word, log]).code == 0
+        });
+        self.await_volume("h1", "standby copy from `h2`");
+    }
+
+    fn switch_off_h2(&self) {
+        self.cluster.control(&["kill", "h2"]);
+        wait_for("h2 is dead", LATER, || self.run("volume promote --dry-run shop_data").code == 0);
+    }
+}
+
+#[test]
+fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let shop = App::new(&cluster, "shop", SHOP);
+    shop.run("up --no-monitor").success();
+    let [first, second] = cluster.sides_of("db");
+    let volumes = |host: &str| cluster.docker(host, &["volume", "ls", "-q"]);
+    shop.append("one");
+
+    // The temporary name of a move may be taken.
+    cluster.docker(&second, &["volume", "create", "shop_data.incoming"]);
+    shop.refuses(&format!("volume mv shop_data {second}"), "another volume has it");
+    cluster.docker(&second, &["volume", "rm", "shop_data.incoming"]);
+
+    shop.run("stop").success();
+    shop.move_to(&second);
+    assert_eq!(volumes(&second), "shop_data", "a move needs no container");
+    shop.run("start").success();
+    shop.append("two");
+
+    // The old container delays the move, which outlives its command and excludes other changes.
+    shop.exec("touch /data/slow");
+    let back = [MUSTER, "volume", "mv", "--replace", "shop_data", &first];
+    cluster.spawn_in("h1", "mover", &shop.folder, &back);
+    wait_for("the replica is stopping", SOON, || shop.run("ps").stdout.contains("stopping"));
+    cluster.control(&["stop", "h1", "mover", "KILL"]);
+    for line in ["up", "restart", "scale db=2"] {
+        shop.refuses(line, "`shop_data` is moving");
+    }
+    cluster.exec(&second, &["rm", "/var/lib/docker/volumes/shop_data/_data/slow"]).success();
+    wait_for("the move is complete", SOON, || cluster.spread(&[&first], "db").len() == 1);
+    cluster.await_settled("h1", "shop");
+    assert_eq!(shop.log(), "one two");
+
+    let replaced = shop.await_volume(&first, "replaced by another copy; deleted in 6 days");
+    shop.run(&format!("volume promote -y {replaced}")).success();
+    assert_eq!(shop.log(), "one");
+    let newer = shop.await_volume(&first, "replaced by another copy");
+    shop.run(&format!("volume promote -y {newer}")).success();
+    assert_eq!(shop.log(), "one two");
+
+    // The same data under another project name.
+    shop.run("down").success();
+    let external = SHOP.replace("  data:\n", "  data: {external: true, name: shop_data}\n");
+    let blog = App::new(&cluster, "blog", &external);
+    blog.run("up --no-monitor").success();
+    let removed = shop.run("down -v");
+    assert!(removed.code == 0 && removed.stderr.contains("`shop_data` stays"), "{removed:?}");
+    blog.run("down -v").success();
+    blog.run("up --no-monitor").success();
+    assert_eq!(blog.log(), "one two");
+
+    // A container that muster does not know.
+    let wiki = App::new(&cluster, "wiki", SHOP);
+    blog.run("down").success();
+    wiki.run("up --no-monitor").success();
+    let host = cluster.host_of("db");
+    cluster.docker(&host, &["create", "--name", "mine", "-v", "wiki_data:/data", "busybox:1"]);
+    let removed = wiki.run("down -v");
+    assert!(removed.code == 0 && removed.stderr.contains("`mine` uses it"), "{removed:?}");
+    wait_for("the host has tried", SOON, || {
+        cluster.output_of(&host, "agent").contains("is in use")
+    });
+    cluster.docker(&host, &["rm", "mine"]);
+    cluster.control(&["stop", &host, "agent", "TERM"]);
+    cluster.start_agent(&host);
+    cluster.await_alive("h1", 2);
+    // By the time it has handled other apps, it would have deleted the volume.
+    let pinned =
+        format!("    deploy: {{placement: {{constraints: [node.hostname == {host}]}}}}\nvolumes:");
+    let notes = App::new(&cluster, "notes", &SHOP.replace("\nvolumes:", &format!("\n{pinned}")));
+    notes.run("up --no-monitor").success();
+    notes.run("down -v").success();
+    let left = volumes(&host);
+    assert!(left.contains("wiki_data") && !left.contains("notes_data"), "{left}");
+}
+
+#[test]
+fn a_standby_copy_outlives_restarts_and_the_removal_of_its_source() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let text = SHOP.replace("  data:\n", "  data:\n    x-standby: {every: 10s}\n");
+    let shop = App::new(&cluster, "shop", &text);
+    shop.run("up --no-monitor").success();
+    // The revision of a move from h1 must not take the volume back to h2 later.
+    shop.move_to("h1");
+    shop.move_to("h2");
+    shop.append("one");
+    shop.await_copy("one");
+    shop.switch_off_h2();
+    shop.refuses("node rm h2", "muster volume promote shop_data");
+    shop.run("volume promote -y shop_data").success();
+    shop.append("two");
+    shop.run("restart db").success();
+    shop.run("scale db=1").success();
+    cluster.control(&["boot", "h2"]);
+    cluster.start_agent("h2");
+    shop.await_volume("h2", "replaced by a standby copy");
+    assert_eq!(shop.log(), "one two");
+
+    shop.move_to("h2");
+    shop.append("three");
+    shop.await_copy("three");
+    shop.run("volume rm -y --host h1 shop_data").success();
+    shop.switch_off_h2();
+    shop.run("node rm --force h2").success();
+    let copy = shop.await_volume("h1", "standby copy from a lost host");
+    shop.await_volume("h1", "in use");
+    shop.run(&format!("volume promote -y {copy}")).success();
+    assert_eq!(shop.log(), "one two three");
+}

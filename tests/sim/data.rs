@@ -1,0 +1,353 @@
+//! Random orders of commands and faults, on two apps that mount the same volume. Their containers append numbered
+//! writes, and these must hold throughout:
+//!
+//! 1. A container finds every confirmed write, and a disk has it, unless a command said that it would be lost.
+//! 2. The volume is written on one host at a time ([`crate::checks`]).
+//! 3. A move or removal that was accepted completes, and the app runs again once all faults are over.
+//!
+//! A failing sequence is shrunk, and printed so that it can be added to [`regressions`].
+
+mod commands;
+pub(crate) mod contents;
+mod regressions;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::panic::catch_unwind;
+use std::time::Duration;
+
+use muster::logic::Rng;
+use muster::model::{ContainerState, Intent};
+
+use self::contents::Writes;
+use crate::apps::{images, registry};
+use crate::world::World;
+
+/// Seeds in `make test`.
+pub(crate) const SEEDS: u64 = 40;
+const VOLUME: &str = "shop_data";
+const N_HOSTS: usize = 3;
+/// Steps of a sequence.
+const N_STEPS: usize = 24;
+/// Time between two writes of a container.
+const TICK: Duration = Duration::from_millis(500);
+/// Ticks between two updates of the standby copy.
+const TICKS_PER_COPY: u32 = 10;
+
+/// `Shop` creates the volume, with a standby copy. `Blog` mounts it as an external one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum App {
+    Shop,
+    Blog,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Up(App, u32),
+    Down(App),
+    DownWithVolumes(App),
+    Stop(App),
+    Start(App),
+    Restart(App),
+    Scale(App, u32),
+    Rollback(App),
+    /// `volume mv` to a host, and whether the user waits for its end.
+    Move(usize, bool),
+    Promote,
+    Prune,
+    RemoveHost(usize),
+    /// A power cut on the host with the newest data.
+    PowerOffOwner,
+    PowerOff(usize),
+    Isolate(usize),
+    KillAgent(usize),
+    /// Ends all faults.
+    Mend,
+}
+
+/// The host on which a command runs, the command or fault, and the milliseconds until the next step.
+type Step = (usize, Action, u64);
+
+/// The cluster, and what it has promised.
+struct Model {
+    world: World,
+    /// Writes that must not be lost.
+    confirmed: Writes,
+    /// The last write in a standby copy whose source was removed. It must stay on some disk.
+    rescued: Option<u32>,
+    /// Whether a command is deleting the volume.
+    is_doomed: bool,
+    removed: Option<usize>,
+    n_ticks: u32,
+    n_writes: u32,
+    /// What was last printed about each host, if anything is.
+    traced: Option<[String; N_HOSTS]>,
+}
+
+/// Returns the steps of a seed. They do not depend on results, so any of them can be left out.
+fn sequence(seed: u64) -> Vec<Step> {
+    let mut rng = Rng::new(seed);
+    let step = |_| {
+        let mut below = |n: usize| rng.below(n as u64) as usize;
+        let (at, host, number) = (below(N_HOSTS), below(N_HOSTS), below(3) as u32);
+        let app = if below(4) == 0 { App::Blog } else { App::Shop };
+        let weighted = [
+            (5, Action::Up(app, number)),
+            (2, Action::Down(app)),
+            (1, Action::DownWithVolumes(app)),
+            (2, Action::Stop(app)),
+            (2, Action::Start(app)),
+            (3, Action::Restart(app)),
+            (1, Action::Scale(app, number)),
+            (2, Action::Rollback(app)),
+            (6, Action::Move(host, number == 0)),
+            (5, Action::Promote),
+            (2, Action::Prune),
+            (1, Action::RemoveHost(host)),
+            (3, Action::PowerOffOwner),
+            (1, Action::PowerOff(host)),
+            (1, Action::Isolate(host)),
+            (1, Action::KillAgent(host)),
+            (5, Action::Mend),
+        ];
+        let all: Vec<Action> =
+            weighted.into_iter().flat_map(|(n, action)| vec![action; n]).collect();
+        (at, all[below(all.len())], [0, 200, 1_500, 8_000, 20_000][below(5)])
+    };
+    (0..N_STEPS).map(step).collect()
+}
+
+impl Model {
+    fn members(&self) -> impl Iterator<Item = usize> + use<> {
+        let removed = self.removed;
+        (0..N_HOSTS).filter(move |host| Some(*host) != removed)
+    }
+
+    /// Returns true if no host has a fault.
+    fn is_whole(&self) -> bool {
+        self.world.wires.cut.is_empty() && self.members().all(|host| self.world.can_ask(host, host))
+    }
+
+    /// Lets time pass, while containers write and agents tend volumes.
+    fn pass(&mut self, time: Duration) {
+        let until = self.world.now + time;
+        while self.world.now < until {
+            self.world.run_for(TICK.min(until.since(self.world.now)));
+            self.n_ticks += 1;
+            for host in self.members() {
+                self.write(host);
+                self.world.tend_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
+            }
+            self.trace();
+        }
+        let promised = self.confirmed.last().into_iter().chain(&self.rescued);
+        for write in promised.filter(|_| !self.is_doomed) {
+            let volumes =
+                self.world.contents.volumes.iter().map(|((host, _), writes)| (host, writes));
+            let mut all = volumes
+                .chain(self.world.contents.aside.iter().map(|(host, writes)| (host, writes)));
+            let is_kept =
+                all.any(|(host, writes)| Some(*host) != self.removed && writes.contains(write));
+            assert!(is_kept, "no disk has write {write}");
+        }
+    }
+
+    /// Prints what has changed on the hosts, if this is the replay of a failure.
+    fn trace(&mut self) {
+        let Some(before) = &mut self.traced else { return };
+        for (host, before) in self.world.hosts.iter().zip(before) {
+            let volumes = host.engine.volumes().unwrap_or_default().into_iter().map(|one| one.name);
+            let containers = host.engine.truth(self.world.now).into_iter();
+            let containers = containers.map(|one| format!("{} {:?}", one.name, one.state));
+            let known = host.core.iter().flat_map(|core| {
+                let plans = core.state().plans().map(|plan| {
+                    let hosts: Vec<_> = plan.assignments.iter().map(|one| &one.host).collect();
+                    format!("{} {:?} on {hosts:?} {:?}", plan.app, plan.pins, plan.waiting)
+                });
+                let own = core.state().standbys_of(&host.id).map(|own| &own.handed_over);
+                let view = core.view();
+                let reasons = view.statuses_of(&host.id).filter_map(|one| one.reason.clone());
+                plans
+                    .chain(own.map(|own| format!("handed over {own:?}")))
+                    .chain(reasons)
+                    .collect::<Vec<_>>()
+            });
+            let now = volumes.chain(containers).chain(known).collect::<Vec<_>>().join(", ");
+            if now != *before {
+                println!("{:>7} {}: {now}", self.world.now.0, host.id);
+                *before = now;
+            }
+        }
+    }
+
+    fn write(&mut self, host: usize) {
+        let machine = &self.world.hosts[host];
+        let containers = machine.engine.truth(self.world.now);
+        if !machine.powered || containers.iter().all(|one| one.state != ContainerState::Running) {
+            return;
+        }
+        let writes = self.world.contents.volumes.entry((host, VOLUME.to_owned())).or_default();
+        // Whatever has the last write has all earlier ones, since this was checked before each.
+        let lost = self.confirmed.last().filter(|last| !self.is_doomed && !writes.contains(last));
+        assert_eq!(lost, None, "a container on host {host} lacks a confirmed write");
+        self.n_writes += 1;
+        writes.insert(self.n_writes);
+        self.confirmed.insert(self.n_writes);
+    }
+
+    /// Ends partitions and restarts agents, and restores the power if asked to.
+    fn mend(&mut self, with_power: bool) {
+        self.world.wires.cut.clear();
+        for host in self.members() {
+            match (self.world.hosts[host].powered, &self.world.hosts[host].core) {
+                (false, _) if with_power => self.world.power_on(host),
+                (true, None) => self.world.start_agent(host),
+                (false, _) | (true, Some(_)) => {}
+            }
+        }
+    }
+
+    /// Returns `None` if a command was refused, or a fault was impossible.
+    fn act(&mut self, at: usize, action: Action) -> Option<()> {
+        let is_on = |host: usize| self.world.hosts[host].powered.then_some(host);
+        match action {
+            Action::PowerOffOwner => {
+                let newest = |host: &usize| self.world.contents.of(*host, VOLUME).last().copied();
+                self.world.power_off(is_on(self.members().max_by_key(newest)?)?);
+            }
+            Action::PowerOff(host) => self.world.power_off(is_on(host)?),
+            Action::Isolate(host) => {
+                let rest: Vec<usize> = (0..N_HOSTS).filter(|other| *other != host).collect();
+                self.world.wires.partition(&[host], &rest);
+                self.world.met.partitions += 1;
+            }
+            Action::KillAgent(host) => self.world.kill_agent(host),
+            Action::Mend => self.mend(true),
+            _ => {
+                let mut hosts = (at..at + N_HOSTS).map(|host| host % N_HOSTS);
+                return self.command(hosts.find(|host| self.world.can_ask(*host, *host))?, action);
+            }
+        }
+        Some(())
+    }
+
+    fn command(&mut self, at: usize, action: Action) -> Option<()> {
+        match action {
+            Action::Up(app, version) => self.up(at, app, version),
+            Action::Down(app) => self.down(at, app, Intent::Remove),
+            Action::DownWithVolumes(app) => {
+                // A container that is cut off would go on writing data that the user has given up.
+                self.mend(false);
+                self.pass(Duration::from_secs(15));
+                self.down(at, app, Intent::RemoveWithVolumes)
+            }
+            Action::Stop(app) => self.stop(at, app),
+            Action::Start(app) => self.start(at, app),
+            Action::Restart(app) => self.restart(at, app),
+            Action::Scale(app, count) => self.scale(at, app, count),
+            Action::Rollback(app) => self.rollback(at, app),
+            Action::Move(to, waits) => self.move_volume(at, to, waits),
+            Action::Promote => self.promote(at),
+            Action::Prune => self.prune(at),
+            Action::RemoveHost(host) => self.remove_host(at, host),
+            Action::PowerOffOwner
+            | Action::PowerOff(_)
+            | Action::Isolate(_)
+            | Action::KillAgent(_)
+            | Action::Mend => unreachable!("it is no command"),
+        }
+    }
+}
+
+/// Runs steps, and returns those that were accepted. Panics if an invariant does not hold.
+fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
+    let mut world = World::new(seed, N_HOSTS, &images(), &registry());
+    // Commands on both sides of a partition may give a generation to two hosts.
+    world.apart = true;
+    let confirmed = Writes::new();
+    let mut model = Model {
+        world,
+        confirmed,
+        rescued: None,
+        is_doomed: false,
+        removed: None,
+        n_ticks: 0,
+        n_writes: 0,
+        traced: is_traced.then(Default::default),
+    };
+    model.pass(Duration::from_secs(5));
+    model.up(0, App::Shop, 0).expect("nothing is in the way");
+    model.pass(Duration::from_secs(15));
+    let mut accepted = Vec::new();
+    for (at, action, millis) in steps.iter().copied() {
+        if is_traced {
+            println!("{:>7} step {action:?}", model.world.now.0);
+        }
+        accepted.extend(model.act(at, action).map(|()| action));
+        model.pass(Duration::from_millis(millis));
+    }
+    model.mend(true);
+    model.pass(Duration::from_secs(20));
+    // If it started just as a move began, it holds that up.
+    model.act(0, Action::Down(App::Blog));
+    let runs_again = (0..6).any(|_| {
+        let (is_up, before) = (model.act(0, Action::Up(App::Shop, 0)).is_some(), model.n_writes);
+        model.pass(Duration::from_secs(15));
+        is_up && model.n_writes > before
+    });
+    assert!(runs_again, "the app does not run although all faults are over");
+    accepted
+}
+
+/// Returns why steps fail, if they do.
+fn failure(seed: u64, steps: &[Step]) -> Option<String> {
+    let panic = catch_unwind(|| run(seed, steps, false)).err()?;
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    Some(text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default())
+}
+
+/// Leaves out steps for as long as the rest still fails.
+fn shrink(seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
+    for size in [8, 4, 2, 1, 1] {
+        let mut end = steps.len();
+        while end > 0 {
+            let start = end.saturating_sub(size);
+            let rest = [&steps[..start], &steps[end..]].concat();
+            if failure(seed, &rest).is_some() {
+                steps = rest;
+            }
+            end = start;
+        }
+    }
+    steps
+}
+
+/// Runs the sequences of some seeds, and prints how often each kind of step took effect.
+pub(crate) fn explore(seeds: Range<u64>) {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for seed in seeds.clone() {
+        let Ok(accepted) = catch_unwind(|| run(seed, &sequence(seed), false)) else {
+            let steps = shrink(seed, sequence(seed));
+            let _ = catch_unwind(|| run(seed, &steps, true));
+            panic!("{}\nshrunk: ({seed}, &{steps:?})", failure(seed, &steps).unwrap_or_default());
+        };
+        for action in accepted {
+            let kind = format!("{action:?}").split('(').next().unwrap_or_default().to_owned();
+            *counts.entry(kind).or_default() += 1;
+        }
+    }
+    println!("data: seeds {seeds:?}, accepted {counts:?}");
+    if seeds.end - seeds.start >= SEEDS {
+        for kind in ["Move", "Promote", "Prune", "Rollback", "DownWithVolumes"] {
+            assert!(counts.contains_key(kind), "no `{kind}` took effect");
+        }
+    }
+}
+
+/// Runs the sequences that once failed.
+pub(crate) fn replay_regressions() {
+    for (name, seed, steps) in regressions::ALL {
+        println!("{name}");
+        run(*seed, steps, true);
+    }
+}

@@ -1,0 +1,222 @@
+//! What volumes contain, and what an agent's executor and background tasks do with that. A copy takes no time, but may fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster::agent::requests::volumes;
+use muster::docker::{CreateVolume, EngineError};
+use muster::logic::core::{Event, StandbyNews};
+use muster::logic::operation::{Continue, Failure, RunReplica};
+use muster::logic::standby::work::{Former, Order, work};
+use muster::logic::volumes::handover;
+use muster::logic::volumes::moves::{self, Move};
+use muster::model::{HostId, StandbyCopy, VolumeSpec};
+
+use crate::world::World;
+
+/// The numbers that services have appended.
+pub(crate) type Writes = BTreeSet<u32>;
+
+/// The data on all disks.
+#[derive(Debug, Default)]
+pub(crate) struct Contents {
+    /// By host and Docker name. An empty volume may have no entry.
+    pub(crate) volumes: BTreeMap<(usize, String), Writes>,
+    /// What was set aside, with its host.
+    pub(crate) aside: Vec<(usize, Writes)>,
+}
+
+impl Contents {
+    pub(crate) fn of(&self, host: usize, name: &str) -> Writes {
+        self.volumes.get(&(host, name.to_owned())).cloned().unwrap_or_default()
+    }
+}
+
+/// Returns the name of the volume with a standby copy.
+pub(crate) fn standby(name: &str) -> String {
+    format!("{name}.standby")
+}
+
+fn renamed(volume: &CreateVolume, name: String) -> CreateVolume {
+    CreateVolume { spec: VolumeSpec { name, ..volume.spec.clone() }, ..volume.clone() }
+}
+
+fn failed(error: &EngineError) -> Failure {
+    error.to_string().into()
+}
+
+impl World {
+    pub(crate) fn has_volume(&self, host: usize, name: &str) -> bool {
+        self.hosts[host].engine.volume(name).is_ok_and(|found| found.is_some())
+    }
+
+    /// Returns true if the agent of one host can talk to that of another.
+    pub(crate) fn can_ask(&self, host: usize, other: usize) -> bool {
+        let is_awake = self.hosts[other].paused_until <= self.now;
+        self.hosts[other].core.is_some() && is_awake && (host == other || self.reaches(host, other))
+    }
+
+    pub(crate) fn delete_volume(&mut self, host: usize, name: &str) -> Result<Writes, EngineError> {
+        self.hosts[host].engine.remove_volume(name)?;
+        Ok(self.contents.volumes.remove(&(host, name.to_owned())).unwrap_or_default())
+    }
+
+    pub(crate) fn set_aside(&mut self, host: usize, name: &str) -> Result<(), EngineError> {
+        let writes = self.delete_volume(host, name)?;
+        self.contents.aside.push((host, writes));
+        Ok(())
+    }
+
+    fn fill(&mut self, host: usize, volume: &CreateVolume, writes: Writes) -> Result<(), Failure> {
+        self.hosts[host].engine.ensure_volume(volume).map_err(|error| failed(&error))?;
+        self.contents.volumes.insert((host, volume.spec.name.clone()), writes);
+        Ok(())
+    }
+
+    /// Reads a volume of another host. For the last pass of a move, no container may be using it.
+    fn read(
+        &mut self,
+        host: usize,
+        from: &HostId,
+        name: &str,
+        is_last: bool,
+    ) -> Result<Writes, Failure> {
+        let source = self.index[from];
+        self.hosts[source].engine.tick(self.now);
+        let users = self.hosts[source].engine.volume_users(name).unwrap_or_default();
+        match self.can_ask(host, source) && self.has_volume(source, name) {
+            true if !is_last || users.is_empty() => Ok(self.contents.of(source, name)),
+            true | false => Err(format!("cannot copy volume `{name}`").into()),
+        }
+    }
+
+    /// Copies a volume while its services run, as the first part of `volume mv --replace`.
+    pub(crate) fn begin_move(
+        &mut self,
+        host: usize,
+        volume: &CreateVolume,
+        from: &HostId,
+    ) -> Result<(), Failure> {
+        let name = &volume.spec.name;
+        self.set_aside(host, name).map_err(|error| failed(&error))?;
+        let writes = self.read(host, from, name, false);
+        let filled = self.fill(
+            host,
+            &renamed(volume, moves::incoming(name)),
+            writes.clone().unwrap_or_default(),
+        );
+        self.look(host);
+        writes.and(filled)
+    }
+
+    fn complete_move(
+        &mut self,
+        host: usize,
+        volume: &CreateVolume,
+        from: &HostId,
+    ) -> Result<(), Failure> {
+        let (name, incoming) = (&volume.spec.name, moves::incoming(&volume.spec.name));
+        if self.has_volume(host, name) && !self.has_volume(host, &incoming) {
+            return Ok(());
+        }
+        let writes = self.read(host, from, name, true)?;
+        let (source, to) = (self.index[from], self.hosts[host].id.clone());
+        let view = self.hosts[source].core.as_ref().expect("it has answered").view();
+        if handover::other_recipient(&view, name, &to).is_some() {
+            return Err(format!("volume `{name}` was handed over").into());
+        }
+        self.note(source, StandbyNews::HandedOver(name.clone(), to));
+        // The last changes take time, in which anything can happen.
+        if self.rng.below(3) == 0 {
+            return Err("the copy was interrupted".to_owned().into());
+        }
+        self.note(host, StandbyNews::Arrived(name.clone()));
+        if !self.contents.of(host, name).is_empty() {
+            return Err(format!("volume `{name}` is not empty").into());
+        }
+        self.fill(host, volume, writes)?;
+        self.delete_volume(host, &incoming).map(drop).map_err(|error| failed(&error))
+    }
+
+    /// Brings the data of a replica to its host, before its container is created.
+    pub(crate) fn fetch_data(&mut self, host: usize, run: &RunReplica) -> Result<(), Failure> {
+        for Continue { copy, volumes, number, .. } in &run.continues {
+            // Other scenarios only pretend to make copies.
+            if self.has_volume(host, &standby(copy)) {
+                let (key, spec) = volumes.first_key_value().expect("a copy has a volume");
+                let app = run.replica.app.to_string();
+                self.set_aside(host, &spec.name).map_err(|error| failed(&error))?;
+                let writes =
+                    self.delete_volume(host, &standby(copy)).map_err(|error| failed(&error))?;
+                self.fill(
+                    host,
+                    &CreateVolume { app, key: key.clone(), spec: spec.clone() },
+                    writes,
+                )?;
+            }
+            let names = volumes.values().map(|volume| volume.name.clone()).collect();
+            self.note(host, StandbyNews::TookOver(names, *number));
+        }
+        if run.volumes.values().any(|spec| spec.external && !self.has_volume(host, &spec.name)) {
+            return Err("an external volume does not exist".to_owned().into());
+        }
+        let Some((from, _)) = &run.data_from else { return Ok(()) };
+        volumes(run).iter().try_for_each(|volume| self.complete_move(host, volume, from))
+    }
+
+    fn note(&mut self, host: usize, news: StandbyNews) {
+        self.event(host, Event::Standby(Box::new(news)));
+    }
+
+    /// Does one round of the tasks that complete moves and tend standby copies. Those are only updated if `is_due`.
+    pub(crate) fn tend_volumes(&mut self, host: usize, is_due: bool) {
+        let wall = self.wall(host);
+        let Some(core) = self.hosts[host].core.as_ref().filter(|_| self.can_ask(host, host)) else {
+            return;
+        };
+        let (found, arrivals) = (work(&core.view(), wall), moves::arrivals(&core.view()));
+        let cancelled = handover::cancelled(&core.view());
+        let before = self.hosts[host].engine.volumes().unwrap_or_default();
+        for name in cancelled {
+            self.delete_volume(host, &moves::incoming(&name)).expect("no container mounts a copy");
+        }
+        for (Move { app, key, spec, from, .. }, address) in arrivals {
+            let volume = CreateVolume { app: app.to_string(), key, spec };
+            // The next round tries again.
+            let _ = match address {
+                Some(_) => self.complete_move(host, &volume, &from).is_ok(),
+                None => self.set_aside(host, &moves::incoming(&volume.spec.name)).is_ok(),
+            };
+        }
+        for name in found.orphaned {
+            self.set_aside(host, &standby(&name)).expect("no container mounts a copy");
+            self.note(host, StandbyNews::Removed(name));
+        }
+        for name in found.unneeded {
+            self.delete_volume(host, &standby(&name)).expect("no container mounts a copy");
+            self.note(host, StandbyNews::Removed(name));
+        }
+        for Former { spec, number, .. } in found.former {
+            // Its old container may not be gone yet.
+            if self.set_aside(host, &spec.name).is_ok() {
+                self.note(host, StandbyNews::TookOver([spec.name].into(), number));
+            }
+        }
+        for order in found.orders.into_iter().filter(|_| is_due) {
+            self.update_copy(host, order);
+        }
+        if self.hosts[host].engine.volumes().unwrap_or_default() != before {
+            self.look(host);
+        }
+    }
+
+    fn update_copy(&mut self, host: usize, order: Order) {
+        let Order { app, name, volumes, from, number, .. } = order;
+        let Ok(writes) = self.read(host, &from, &name, false) else { return };
+        let spec = VolumeSpec { name: standby(&name), ..VolumeSpec::default() };
+        let volume = CreateVolume { app: app.to_string(), key: "muster:standby".to_owned(), spec };
+        self.fill(host, &volume, writes).expect("the engine runs");
+        let at = self.wall(self.index[&from]);
+        let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
+        self.note(host, StandbyNews::Copied(name, copy));
+    }
+}
