@@ -127,11 +127,15 @@ async fn await_deletion(
     context: &Context,
 ) -> Result<(), CliError> {
     let client = context.client();
-    let removal = client.revision(app).await?;
+    let kept = match client.revision(app).await {
+        Ok(removal) => removal.volumes.clone(),
+        Err(error) if error.is_not_found() => BTreeMap::new(),
+        Err(error) => return Err(error.into()),
+    };
     let left = |all: &ClusterVolumes| -> Vec<(String, VolumeView)> {
         let all = all.hosts.iter().flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
         let ours = all.filter(|(_, VolumeView { volume, .. })| {
-            volume.app.as_ref() == Some(app) && !removal.volumes.contains_key(&volume.name)
+            volume.app.as_ref() == Some(app) && !kept.contains_key(&volume.name)
         });
         ours.map(|(host, view)| (host.clone(), view.clone())).collect()
     };
