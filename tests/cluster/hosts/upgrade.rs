@@ -41,7 +41,7 @@ struct Mixed<'lab> {
 }
 
 #[test]
-fn upgrade_from_08e459d_and_back_fails_no_request() {
+fn upgrade_from_08e459d_and_back_keeps_serving() {
     upgrade_and_back(released("08e459d"), State::Plaintext, 0);
 }
 
@@ -58,7 +58,8 @@ fn upgrade_from_1daf47a_restores_its_standby_copy_and_backup() {
     assert!(status.expect("it is executable").success(), "see its output");
 }
 
-/// Each replacement of an agent may reset `n_resets_max` connections.
+/// Each upgrade of an agent may reset `n_resets_max` connections. The start of a released agent in place of this one may
+/// fail the request that is in flight.
 fn upgrade_and_back(released: String, state: State, n_resets_max: usize) {
     let cluster = Cluster::bare(HOSTS.len());
     let programs = HOSTS.map(|_| released.clone());
@@ -76,12 +77,15 @@ fn upgrade_and_back(released: String, state: State, n_resets_max: usize) {
             mixed.hosts_reach_each_other();
             assert_eq!(mixed.store(), store, "the service with data was restarted");
             let visits = visitors.visits();
-            let is_fine = visits.has_only_resets(n_before + n_resets_max);
+            let is_fine = match program == MUSTER {
+                true => visits.has_only_resets(n_before + n_resets_max),
+                false => visits.failed() <= n_before + 1,
+            };
             assert!(is_fine, "{host} got {program}: {:#?}", visits.failures);
         }
     }
     let visits = visitors.leave();
-    assert!(visits.has_only_resets(2 * HOSTS.len() * n_resets_max), "{visits:?}");
+    assert!(visits.failed() <= HOSTS.len() * (n_resets_max + 1), "{visits:?}");
     assert!(visits.served > 100, "{visits:?}");
     println!("upgraded and back under {} requests, {} failed", visits.served, visits.failed());
     mixed.released_follows_a_crash();
