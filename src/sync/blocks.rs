@@ -21,7 +21,7 @@ fn is_zeros(bytes: &[u8]) -> bool {
     *bytes == ZEROS[..bytes.len()]
 }
 
-/// Reads those blocks of a file that contain anything but zeros.
+/// Reads the non-zero blocks of a file.
 pub(crate) struct Blocks<'f> {
     file: &'f File,
     block: Vec<u8>,
@@ -80,7 +80,7 @@ impl<'f> Blocks<'f> {
     }
 }
 
-/// Hashes of some blocks of a file. The sender sends all others, so leaving one out is always safe.
+/// Block hashes of a file. Omitting one is safe, because blocks without a hash are always sent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hashes {
     /// Runs of consecutive blocks, by the index of the first one.
@@ -88,7 +88,7 @@ pub(crate) struct Hashes {
 }
 
 impl Hashes {
-    /// Hashes the blocks of a file that contain anything but zeros.
+    /// Hashes the non-zero blocks of a file.
     pub(crate) fn of(file: &File, size: usize) -> io::Result<Self> {
         let (mut hashes, mut blocks) = (Self::default(), Blocks::new(file, size));
         while let Some((offset, block)) = blocks.read()? {

@@ -1,7 +1,7 @@
 //! Random orders of commands and faults, on two apps that mount the same volume. Their containers append numbered
 //! writes, and these must hold throughout:
 //!
-//! 1. A container finds every confirmed write, and a disk has it, unless a command said that it would be lost.
+//! 1. Every confirmed write stays on disk and visible to containers, unless a command announced its loss.
 //! 2. The volume is written on one host at a time ([`crate::checks`]).
 //! 3. A move or removal that was accepted completes, and the app runs again once all faults are over.
 //!

@@ -40,7 +40,7 @@ impl<E: Engine> Agent<E> {
         let Single { image, may_be_pulled, hosts } = single;
         if may_be_pulled {
             let login = login(&cluster.core, &image).await;
-            // A registry that does not respond would not help after a failure either.
+            // Treat an unreachable registry as not having the image: a failover could not pull from it.
             if self.lookups.recent(&*self.engine, &image, login.as_ref()).await.is_ok() {
                 return;
             }

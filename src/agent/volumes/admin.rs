@@ -219,7 +219,7 @@ impl<E: Engine> Agent<E> {
         })?;
         let replace = replace.then(|| cluster.core.now().wall);
         let copied = cluster.mover.prepare(&volume, &from, replace).await;
-        // Other hosts tell by the temporary volume that the move is in progress.
+        // Report the temporary volume, from which other hosts detect the move.
         cluster.observer.look().await;
         let copied = copied.map_err(|failure| ApiError::cluster(failure.reason))?;
         let [size, sent] =

@@ -103,7 +103,7 @@ pub enum Operation {
         /// Name in Docker.
         name: String,
     },
-    /// Remove a volume, but keep its data for a while.
+    /// Remove a volume, and retain its data under another name.
     SetVolumeAside {
         /// Name in Docker.
         name: String,

@@ -7,7 +7,7 @@ use crate::logic::volumes::handover::{Handover, awaits_takeover, is_involved, ou
 use crate::logic::volumes::moves;
 use crate::model::{Fact, Held, Hold, HostStandbys, RecordKey};
 
-/// Stops the replicas whose copy of a volume is not the current one.
+/// Stops replicas that would use a stale copy of a volume.
 pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
     if !is_involved(view, view.me) {
         return;

@@ -66,7 +66,7 @@ impl Core {
         self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
     }
 
-    /// Records which volumes `down -v` has spared.
+    /// Records the volumes that `down -v` kept.
     pub(super) fn write_spared(&mut self, spared: BTreeMap<String, u64>, out: &mut Vec<Effect>) {
         let known = self.state.standbys_of(&self.me);
         if known.map_or(spared.is_empty(), |known| known.spared == spared) {

@@ -56,7 +56,7 @@ impl<'a> Planner<'a> {
             for assignment in down {
                 // An unreachable host may return soon with all its replicas.
                 let is_alive = self.view.liveness(&assignment.host) == Liveness::Alive;
-                // The next host of a single writer waits for this one, so it has to know about it.
+                // The current host must report a single writer first, or its successor would not wait for it.
                 let is_unreported = self.view.status(&assignment).is_none()
                     && target.is_single_writer(assignment.replica.index);
                 if is_alive && !is_unreported {

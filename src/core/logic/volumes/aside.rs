@@ -77,7 +77,7 @@ impl Reason {
         }
     }
 
-    /// Returns true if the data may be the newest copy that is left.
+    /// Returns true if this may be the newest remaining copy.
     fn may_be_newest(self) -> bool {
         match self {
             Self::Superseded | Self::HostLost | Self::Incomplete => true,

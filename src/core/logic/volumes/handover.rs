@@ -1,6 +1,6 @@
 //! Finds the current copy of a volume that has moved, whatever revisions and plans say.
 //!
-//! Before a host sends the last changes of a volume, it records on its disk to whom it hands the volume over. From then
+//! Before a host sends the last changes of a volume, it writes the name of the recipient to its disk. From then
 //! on it starts no container on its copy, and plans follow the record. So the two sides of a partition can disagree
 //! about a move without anything being written to the old copy.
 
@@ -10,7 +10,7 @@ use super::moves::{Move, destination, in_progress, incoming};
 use crate::logic::view::ClusterView;
 use crate::model::{AppName, HostId, Liveness, Plan, Takeover};
 
-/// Why the copy of a host is not the current one.
+/// Why a host's copy is stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handover<'a> {
     /// This host is receiving the volume, and may have all of it by now.
@@ -86,7 +86,7 @@ pub fn outdated<'a>(
     (!is_due).then_some(found)
 }
 
-/// Returns the host with a volume if another one only has the start of a copy, which none of these moves completes.
+/// Returns the host that has the volume if `host` only has a partial copy that none of `moves` will complete.
 pub fn never_arrived<'a>(
     view: &ClusterView<'a>,
     volume: &str,

@@ -1,6 +1,6 @@
-//! Moves of volumes between hosts: who may order one, whether it is in progress, and when it can be completed.
+//! Volume moves: which revisions request one, which are in progress, and when they can complete.
 //!
-//! A revision carries the order, but not the location. Commands that copy or restore a revision cannot repeat an order.
+//! A revision requests a move but does not define the location, so copying or restoring it never repeats the move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

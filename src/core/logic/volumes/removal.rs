@@ -10,13 +10,13 @@ use super::{last_run, mounted, of_other_apps, runs};
 use crate::logic::view::ClusterView;
 use crate::model::{AppName, Intent, VolumeSpec, WallSeconds};
 
-/// Age of a removal from which a host that first learns of it sets the volumes aside. Nobody is waiting for it any more.
+/// A host that learns of a removal later than this sets the volumes aside instead of deleting them.
 const LATE: Duration = Duration::from_secs(60);
 
 /// What `down -v` does with the volumes of an app.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Removal {
-    /// Volumes to delete that some host has, including those of earlier revisions.
+    /// Existing volumes to delete, including those from earlier revisions.
     pub deleted: BTreeSet<String>,
     /// Volumes that stay because another app mounts them.
     pub shared: BTreeSet<String>,
@@ -92,7 +92,7 @@ pub fn spared(
 pub struct Order {
     /// Volumes that stay.
     pub spared: BTreeSet<String>,
-    /// Whether it was given long ago.
+    /// Whether it is too old for volumes to be deleted outright.
     pub is_late: bool,
 }
 
