@@ -99,13 +99,15 @@ impl Worker {
     ///
     /// If the cryptographic library fails.
     pub(crate) fn new(shared: Arc<Shared>) -> Result<Self, rustls::Error> {
-        let table = Arc::clone(&shared.table.borrow());
+        // Subscribes first, or routes that arrive in between would never be seen.
+        let changes = shared.table.subscribe();
+        let table = Arc::clone(&changes.borrow());
         Ok(Self {
             pool: Rc::new(Pool::new(crate::anybody::config()?)),
             log: Rc::new(Log::new(Arc::clone(&shared.log))),
             passwords: Passwords::default(),
             table: RefCell::new(table),
-            changes: RefCell::new(shared.table.subscribe()),
+            changes: RefCell::new(changes),
             shared,
         })
     }
