@@ -39,6 +39,12 @@ impl Family {
         program::installed(self.programs().0)
     }
 
+    /// Returns a number that changes with its rules. Legacy iptables has none.
+    fn generation(self) -> Option<u32> {
+        let file = program::find(self.programs().0)?.canonicalize().ok()?;
+        file.ends_with("xtables-nft-multi").then(nft::generation)?
+    }
+
     async fn run(self, arguments: &[&str]) -> Result<String, NetworkError> {
         program::run(self.programs().0, &[WAIT.as_slice(), arguments].concat(), None).await
     }
@@ -49,6 +55,9 @@ impl Family {
 pub(super) struct Forwarding {
     /// The text it was created from, and its rules as printed by `iptables -S`.
     made: Option<(String, Vec<String>)>,
+    /// The generation of the firewall and the text at the last successful check. While both stay the same, iptables
+    /// does not have to be run.
+    checked: Option<(u32, String)>,
 }
 
 impl Forwarding {
@@ -58,13 +67,24 @@ impl Forwarding {
         intent: &NetworkIntent,
         family: Family,
     ) -> Result<(), NetworkError> {
+        // Read the generation first, so that no later change is missed.
+        let text = chain(intent, family);
+        let now = family.generation().map(|generation| (generation, text.clone()));
+        if now.is_none() || now != self.checked {
+            self.checked = None;
+            self.repair(text, family).await?;
+            self.checked = now;
+        }
+        Ok(())
+    }
+
+    async fn repair(&mut self, text: String, family: Family) -> Result<(), NetworkError> {
         if !family.is_installed() {
             return check_docker().await;
         }
         let filter = Filter::read(family).await?;
         let Some(parent) = filter.parent() else { return check_docker().await };
         let found = filter.rules(CHAIN);
-        let text = chain(intent, family);
         let is_right =
             matches!(&self.made, Some((made, rules)) if *made == text && *rules == found);
         if !is_right {
