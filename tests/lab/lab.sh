@@ -330,9 +330,10 @@ outer_pid() { # HOST PID_IN_HOST
 start_dockerd() { # HOST
   local dir=$STATE/$1
   if recorded_pid "$dir/dockerd.process" >/dev/null; then return; fi
-  # A clean environment: a proxy of the machine's user would be asked for images and time out.
+  # A clean environment: a proxy of the machine's user would be asked for images and time out. Many daemons share
+  # few cores, and with these settings of Go's runtime, they and their children need less CPU time.
   enter "$1" 'rm -f /run/docker.pid' # Of a dockerd that was killed alone.
-  start_process "$1" dockerd "$dir/dockerd.log" env -i PATH="$PATH" HOME=/root dockerd
+  start_process "$1" dockerd "$dir/dockerd.log" env -i PATH="$PATH" HOME=/root GOMAXPROCS=1 GOGC=400 dockerd
 }
 
 docker_answers() {
