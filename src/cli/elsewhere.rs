@@ -152,12 +152,17 @@ impl Elsewhere {
     /// Updates the certificate and the list of members if they are due and a member has responded.
     /// Errors are harmless, because the next command tries again.
     pub(super) async fn refresh(self: &Arc<Self>) -> Result<(), CliError> {
+        self.refresh_after(REFRESH).await
+    }
+
+    /// The same with another maximum age of the list.
+    pub(super) async fn refresh_after(self: &Arc<Self>, age: Duration) -> Result<(), CliError> {
         let Some(remote) = self.remote().clone() else { return Ok(()) };
         let kept = self.kept()?;
         let now = args::now();
         let certificate =
             kept.credentials.is_due(now) || remote.has_other_authority(&kept.credentials);
-        if !certificate && now.0.abs_diff(kept.asked) < REFRESH.as_secs() {
+        if !certificate && now.0.abs_diff(kept.asked) < age.as_secs() {
             return Ok(());
         }
         let client = Client::elsewhere(Arc::clone(self) as Arc<dyn Connect>);

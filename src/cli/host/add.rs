@@ -207,6 +207,12 @@ async fn add(
     for (line, result) in lines.into_iter().zip(&results) {
         line.end(result);
     }
+    // Otherwise, the context could not reach the new hosts if the first one failed within the next hour.
+    if let Some(elsewhere) = created.as_ref().or(context.elsewhere.as_ref())
+        && let Err(error) = elsewhere.refresh_after(Duration::ZERO).await
+    {
+        context.printer.warn(&format!("the context does not know the new hosts yet: {error}"));
+    }
     if let Some(elsewhere) = created {
         elsewhere.close().await;
     }

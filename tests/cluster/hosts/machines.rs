@@ -99,6 +99,8 @@ fn bare_machines_become_a_cluster_with_one_command() {
     again.success();
     let nodes = machines.run("MUSTER nodes --quiet").success();
     assert_eq!(nodes.lines().collect::<Vec<_>>(), ["h1", "h2", "h3"]);
+    let context = machines.run("MUSTER context show default").success();
+    assert_eq!(context.matches(":7400").count(), 3, "any host can fail: {context}");
 
     cluster.load("h3", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
