@@ -373,7 +373,8 @@ power_off() { # HOST
 thaw() { # HOST
   local group
   for group in $(cgroup_directories "$CGROUP-$1"); do
-    find "$group" -name freezer.state -exec sh -c 'echo THAWED >"$1"' sh {} \;
+    # An empty group can disappear meanwhile.
+    find "$group" -name freezer.state -exec sh -c 'echo THAWED >"$1"' sh {} \; 2>/dev/null || true
   done
 }
 
