@@ -37,6 +37,8 @@ pub(super) enum Until<'a> {
     Serving(&'a BTreeSet<ServiceName>),
     /// All replicas are ready, and have proven stable.
     Ready,
+    /// The same after a change that updates no service. An update that was rolled back before is not its failure.
+    Settled,
     /// All containers have been started.
     Started,
     /// The app has no containers and networks left.
@@ -126,7 +128,7 @@ pub(super) async fn follow(
                 let mut end = judge(&detail, goal, start.as_mut(), moved.elapsed());
                 if end.is_none()
                     && !told
-                    && (matches!(goal.until, Until::Ready | Until::Using(_))
+                    && (matches!(goal.until, Until::Ready | Until::Settled | Until::Using(_))
                         || moved.elapsed() >= EXPLAIN)
                     && let Some(words) = watched(&detail, goal)
                 {
@@ -210,7 +212,9 @@ fn judge(
         let undone = || undone(detail, goal.app).map(Err);
         return started.or_else(undone).or_else(|| start.result(detail, goal.app, unchanged));
     }
-    if let Some(error) = undone(detail, goal.app) {
+    if let Some(error) = undone(detail, goal.app)
+        .filter(|_| !matches!(goal.until, Until::Settled) || is_paused(detail))
+    {
         return Some(Err(error));
     }
     if detail.failed {
@@ -220,7 +224,7 @@ fn judge(
         Until::Serving(monitored) => {
             !detail.watched.is_empty() && !detail.watched.iter().any(|one| monitored.contains(one))
         }
-        Until::Ready | Until::Started | Until::Removed | Until::Using(_) => false,
+        Until::Ready | Until::Settled | Until::Started | Until::Removed | Until::Using(_) => false,
     };
     (detail.settled || serves).then_some(Ok(()))
 }
@@ -231,6 +235,12 @@ fn watched(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
     let seconds = detail.watched_ms?.div_ceil(1_000);
     let words = format!("all replicas are running; watching them for {seconds} s");
     (has_arrived(detail, goal) && seconds > 1).then_some(words)
+}
+
+/// Returns true if an update or its rollback is paused, so that the app will not settle.
+fn is_paused(detail: &AppDetail) -> bool {
+    let mut rollouts = detail.services.iter().filter_map(|one| one.rollout.as_ref());
+    rollouts.any(|one| matches!(one.stage, Stage::Paused | Stage::RollbackPaused))
 }
 
 /// Returns an error for updates that failed, once nothing changes any more.

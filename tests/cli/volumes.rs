@@ -58,6 +58,6 @@ fn a_volume_continues_from_its_copy_only_after_a_confirmation() {
     assert!(unsure.code != 0 && unsure.stderr.contains("--yes"), "{unsure:?}");
     assert_eq!(cluster.run("up -d").code, 0);
     let done = cluster.run("volume promote -y shop_data beta");
-    let words = "starting the services on host `beta`\n";
+    let words = "the volume continues on host `beta`\n";
     assert!(done.code == 0 && done.stderr.contains(words), "{done:?}");
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use super::Chosen;
 use crate::api::{SubmitRequest, edits};
-use crate::cli::apply::{Wait, apply};
+use crate::cli::apply::{Wait, apply_until};
 use crate::cli::args::ProjectArgs;
 use crate::cli::errors::{CliError, Outcome};
+use crate::cli::follow::Until;
 use crate::cli::{Context, follow, project, show};
 use crate::model::{
     AppName, Deployment, Held, Hold, Revision, RevisionId, SealedRevision, ServiceName,
@@ -129,7 +130,12 @@ impl Change {
     ) -> Result<Outcome, CliError> {
         let app = self.revision.app.clone();
         let names: Vec<String> = self.names.iter().map(|name| format!("`{name}`")).collect();
-        let applied = apply(context, &context.client(), self.request(command), wait).await?;
+        let until = match wait {
+            Wait::No => None,
+            Wait::UpTo(limit) => Some((Until::Settled, limit)),
+            Wait::Started(limit) => Some((Until::Started, limit)),
+        };
+        let applied = apply_until(context, &context.client(), self.request(command), until).await?;
         if context.json {
             context.printer.json(&applied)?;
         }

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use crate::api::client::Client;
 use crate::api::{ClusterVolumes, CopyVolume, Node, SubmitRequest, did_you_mean};
-use crate::cli::apply::{self, Applied, Wait, apply};
+use crate::cli::apply::{self, Applied, apply_until};
 use crate::cli::errors::{CliError, Outcome};
+use crate::cli::follow::Until;
 use crate::cli::volume::moved::{Moved, MovedVolume};
 use crate::cli::{Context, args, project, show};
 use crate::logic::volumes::moves;
@@ -17,7 +18,7 @@ use crate::model::{AppName, Revision, ServiceName};
 ///
 /// The services keep running while most of the data is copied. They are then stopped, the remaining
 /// changes are copied, and they start on the new host. The old copy stays where it is. To cancel a
-/// move, move the volume back.
+/// move, press Ctrl-C before the services stop, or move the volume back afterwards.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct MoveArgs {
     /// Replace an unused copy of the volume on the new host, which is set aside for 7 days
@@ -95,16 +96,27 @@ pub(in crate::cli) async fn move_volume(
     let revision = ordered.into();
     let preview = client.plan(&revision, true).await?;
     apply::show_plan(&preview, context)?;
-    let request = SubmitRequest::new(revision, preview.from, command).retrying();
+    let request = SubmitRequest::new(revision, preview.from, command);
     let deadline = Instant::now() + args.timeout;
-    let applied = apply(context, client, request, Wait::UpTo(args.timeout)).await?;
+    let applied =
+        apply_until(context, client, request, Some((Until::Settled, args.timeout))).await?;
     // Without a running service, there was nothing else to wait for.
     let has_arrived = |all: &ClusterVolumes| names.iter().all(|name| is_on(all, name, &to.name));
-    if !has_arrived(&super::poll(client, deadline, has_arrived).await?) {
-        let words = format!("`{}` is not complete on host `{}` yet", args.volume, to.name);
-        return Err(
-            CliError::user(words).hint("the move goes on; check it with `muster volume ls`")
-        );
+    let has_ended = |all: &ClusterVolumes| has_arrived(all) || !is_moving(all, &names);
+    let all = super::poll(client, deadline, has_ended).await?;
+    if !has_arrived(&all) {
+        let volume = &args.volume;
+        return Err(match owner(&all, volume).ok().filter(|_| !is_moving(&all, &names)) {
+            Some((_, host)) => CliError::user(format!(
+                "another command has put `{volume}` on host `{host}`"
+            ))
+            .hint(format!(
+                "move it from there with `muster volume mv --replace {volume} {}`",
+                to.name
+            )),
+            None => CliError::user(format!("`{volume}` is not complete on host `{}` yet", to.name))
+                .hint("the move goes on; check it with `muster volume ls`"),
+        });
     }
     if from.id != to.id {
         context.printer.say(&format!(
@@ -120,6 +132,13 @@ fn is_on(all: &ClusterVolumes, name: &str, host: &str) -> bool {
     let there = all.hosts.iter().filter(|one| one.host == host).flat_map(|one| &one.volumes);
     let find = |name: &str| there.clone().find(|view| view.volume.name == name);
     find(name).is_some_and(|view| view.used_on.is_none()) && find(&moves::incoming(name)).is_none()
+}
+
+/// Returns true if a host has an incomplete copy of one of these volumes, or may have one.
+fn is_moving(all: &ClusterVolumes, names: &[String]) -> bool {
+    let views = all.hosts.iter().flat_map(|host| &host.volumes);
+    let mut copies = views.filter_map(|view| moves::destination(&view.volume.name));
+    !all.silent.is_empty() || copies.any(|name| names.iter().any(|one| one == name))
 }
 
 /// Returns true if containers of a service, or one of its replicas, use volumes that are not in the Compose file.
@@ -168,7 +187,11 @@ fn owner(all: &ClusterVolumes, name: &str) -> Result<(AppName, String), CliError
     };
     match view.apps.iter().collect::<Vec<_>>()[..] {
         [app] => Ok((app.clone(), (*host).clone())),
-        _ => Err(CliError::user(format!("several apps use volume `{name}`"))),
+        ref apps => {
+            let apps: Vec<String> = apps.iter().map(|app| format!("`{app}`")).collect();
+            Err(CliError::user(format!("several apps use volume `{name}`: {}", apps.join(", ")))
+                .hint("run `muster down` for all but the one that created it, and start them again after the move"))
+        }
     }
 }
 
@@ -201,7 +224,11 @@ async fn copy(
             let copied = client.copy_volume(&request).await.map_err(|error| {
                 let error = CliError::from(error);
                 let exists = !replace && error.to_string().contains("already has a volume");
-                if exists { error.hint("`--replace` sets that copy aside") } else { error }
+                if exists {
+                    error.hint(format!("`--replace` sets the copy on host `{}` aside", to.name))
+                } else {
+                    error
+                }
             })?;
             size += copied.size;
             sent += copied.sent;

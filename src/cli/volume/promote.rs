@@ -5,10 +5,10 @@ use crate::cli::errors::{CliError, Outcome};
 use crate::cli::users::WaitArgs;
 use crate::cli::{Context, show, terminal};
 
-/// Continue with the standby copy of a volume whose host has failed, or with data that was set aside
+/// Switch a volume to its standby copy, or to data that was set aside
 ///
-/// The services that use the volume start on the host with the copy. What they have changed since the time of the copy
-/// is only on the failed host. If that host returns, its volume is kept under another name.
+/// If the host of a volume has failed, its services start on the host with the standby copy. Changes since the last
+/// update of the copy are only on the failed host. If that host returns, its volume is kept under another name.
 ///
 /// With a name such as `shop_data.old-20260621-143000`, that data goes back into its volume while the services are
 /// stopped. The data that it replaces is set aside for 7 days.
@@ -67,7 +67,7 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
         context.printer.json(&promoted)?;
     }
     let (app, host) = (&promoted.app, &promoted.host);
-    context.printer.say(&format!("starting the services on host `{host}`"));
+    context.printer.say(&format!("the volume continues on host `{host}`"));
     let volumes = promoted.volumes.iter().map(|volume| (volume, host));
     let from = is_standby.then_some(promoted.from.as_str());
     args.wait.until_running(app, volumes, from, context).await?;
