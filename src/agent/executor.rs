@@ -11,16 +11,17 @@ use super::core_handle::CoreHandle;
 use super::images::{ImageFetcher, ImageRequest};
 use super::logins::login;
 use super::logs::archive::Archive;
+use super::observer::ObserverHandle;
 use super::progress::Progress;
 use super::requests::{add_search_domain, container, keep_anonymous, networks, volumes};
 use super::shares::{check_restart, check_start};
 use super::standby::takeover;
 use super::volumes::aside::set_aside;
-use super::volumes::{Mover, TURN_TIMEOUT, await_release};
+use super::volumes::{Mover, await_release};
 use crate::docker::{
     CreateContainer, CreateNetwork, CreateVolume, Engine, EngineError, Exec, ExecEnd,
 };
-use crate::logic::core::{Core, Event, StandbyNews};
+use crate::logic::core::Core;
 use crate::logic::operation::{Failure, Operation, RunReplica};
 use crate::logic::plan::runs::is_run_name;
 use crate::logic::vertical;
@@ -43,6 +44,8 @@ pub(super) struct Executor<E> {
     pub(super) mover: Arc<Mover<E>>,
     /// Projects of Docker Compose whose containers muster replaces.
     pub(super) adoptions: Arc<Adoptions<E>>,
+    /// Reports the state of the engine to the core.
+    pub(super) observer: ObserverHandle,
     /// Keeps the output of removed containers.
     pub(super) archive: Archive,
     /// The cluster's id, for labels.
@@ -194,13 +197,8 @@ impl<E: Engine> Executor<E> {
             self.engine.ensure_network(&network).await?;
         }
         for one in &run.continues {
-            let _turn = self.mover.wait_for_turn(&one.copy, TURN_TIMEOUT).await?;
-            takeover::carry_out(&*self.engine, run.replica.app.as_str(), one).await?;
-            let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
-            let news = Box::new(StandbyNews::TookOver(volumes, one.number));
-            let noted = progress.core.keep(Event::Standby(news)).await;
-            noted.map_err(|error| Failure::from(error.message))?;
-            takeover::remove_copy(&*self.engine, &one.copy).await?;
+            let agent = (&*self.mover, &progress.core, &self.observer);
+            takeover::complete(&*self.engine, agent, &run.replica.app, one).await?;
         }
         for spec in run.volumes.values().filter(|spec| spec.external) {
             // Docker would create an empty one.

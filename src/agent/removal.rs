@@ -15,6 +15,7 @@ use crate::api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::handover::{Handover, handover};
 use crate::logic::volumes::uses::current_on;
 use crate::model::{HostId, Plan};
 use crate::swarm;
@@ -85,9 +86,14 @@ fn look(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiErro
         let plan = core.state().plan(app);
         volumes.extend(plan.into_iter().flat_map(|plan| lost_volumes(&view_after, plan, &id)));
     }
+    // Several apps may mount a volume.
+    volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    volumes.dedup();
     changes.extend(volumes.iter().map(|volume| {
         let next = match &volume.copy_on {
-            Some(host) => format!("uses the volume of the same name on `{host}`"),
+            Some(host) => format!(
+                "uses the volume of the same name on `{host}`, which has older or other data"
+            ),
             None => "starts with an empty volume".to_owned(),
         };
         let standby = volume.standby_on.as_ref();
@@ -119,6 +125,11 @@ fn look(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiErro
 fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<LostVolume> {
     let volumes = current_on(after, plan, host).into_iter().map(|name| {
         let other = after.volume_host(&name).filter(|other| *other != host);
+        // Of several old copies, the last one counts again.
+        let other = other.map(|other| match handover(after, &name, other) {
+            Some(Handover::Done(last)) => last,
+            Some(Handover::Pending(_)) | None => other,
+        });
         let copies = after.state.standbys().flat_map(|(keeper, report)| {
             let copies = report.copies.values();
             let copies = copies.filter(|copy| copy.from == *host && copy.volumes.contains(&name));

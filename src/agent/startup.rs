@@ -125,6 +125,7 @@ pub(super) fn start<E: Engine>(
         engine: Arc::clone(&agent.engine),
         images: images.clone(),
         mover: Arc::clone(&mover),
+        observer: observer.clone(),
         adoptions: Arc::clone(&adoptions),
         cluster: identity.cluster().to_owned(),
     };

@@ -3,10 +3,11 @@
 //!
 //! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
 //! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them in
-//! place, `meetings` waits for other hosts, `rounds` follows the schedule, and `settings` stores the repository with its
-//! credentials.
+//! place, `images` does both for built images, `meetings` waits for other hosts, `rounds` follows the schedule, and
+//! `settings` stores the repository with its credentials.
 
 mod copies;
+mod images;
 mod meetings;
 mod restic;
 mod restoring;

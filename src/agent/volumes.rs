@@ -327,7 +327,7 @@ pub(super) async fn find<E: Engine>(engine: &E, name: &str) -> Result<VolumeInfo
 }
 
 /// Accesses the disk in a thread of its own.
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))

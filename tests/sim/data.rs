@@ -3,10 +3,12 @@
 //!
 //! 1. Every confirmed write stays on disk and visible to containers, unless a command announced its loss.
 //! 2. The volume is written on one host at a time ([`crate::checks`]).
-//! 3. A move or removal that was accepted completes, and the app runs again once all faults are over.
+//! 3. A move or removal that was accepted completes, a backup has the last write, services get restored data, and the
+//!    app runs again once all faults are over.
 //!
 //! A failing sequence is shrunk, and printed so that it can be added to [`regressions`].
 
+mod backups;
 mod commands;
 pub(crate) mod contents;
 mod regressions;
@@ -17,8 +19,9 @@ use std::panic::catch_unwind;
 use std::time::Duration;
 
 use muster::logic::Rng;
-use muster::model::{ContainerState, Intent};
+use muster::model::{Availability, ContainerState, Held, Intent, Moment};
 
+use self::backups::Backups;
 use self::contents::Writes;
 use crate::apps::{images, registry};
 use crate::world::World;
@@ -26,11 +29,15 @@ use crate::world::World;
 /// Seeds in `make test`.
 pub(crate) const SEEDS: u64 = 40;
 const VOLUME: &str = "shop_data";
+/// The version of a Compose file in which the app has a volume of another name.
+const RENAMED: u32 = 3;
 const N_HOSTS: usize = 3;
 /// Steps of a sequence.
 const N_STEPS: usize = 24;
 /// Time between two writes of a container.
 const TICK: Duration = Duration::from_millis(500);
+/// How long an agent hangs.
+const HANG: Duration = Duration::from_secs(30);
 /// Ticks between two updates of the standby copy.
 const TICKS_PER_COPY: u32 = 10;
 
@@ -43,10 +50,12 @@ enum App {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
+    /// `up` of a version of the file, or with another volume for [`RENAMED`].
     Up(App, u32),
     Down(App),
     DownWithVolumes(App),
     Stop(App),
+    Remove(App),
     Start(App),
     Restart(App),
     Scale(App, u32),
@@ -55,12 +64,20 @@ enum Action {
     Move(usize, bool),
     Promote,
     Prune,
+    BackUp,
+    Restore,
+    /// Runs a job that writes to the volume.
+    RunJob,
+    Drain(usize),
     RemoveHost(usize),
     /// A power cut on the host with the newest data.
     PowerOffOwner,
     PowerOff(usize),
     Isolate(usize),
     KillAgent(usize),
+    /// Stops an agent for half a minute. Its containers go on.
+    HangAgent(usize),
+    FillDisk(usize),
     /// Ends all faults.
     Mend,
 }
@@ -78,6 +95,9 @@ struct Model {
     /// Whether a command is deleting the volume.
     is_doomed: bool,
     removed: Option<usize>,
+    backups: Backups,
+    /// When the last fault ended.
+    settled_since: Moment,
     n_ticks: u32,
     n_writes: u32,
     /// What was last printed about each host, if anything is.
@@ -93,9 +113,11 @@ fn sequence(seed: u64) -> Vec<Step> {
         let app = if below(4) == 0 { App::Blog } else { App::Shop };
         let weighted = [
             (5, Action::Up(app, number)),
+            (1, Action::Up(app, RENAMED)),
             (2, Action::Down(app)),
             (1, Action::DownWithVolumes(app)),
             (2, Action::Stop(app)),
+            (1, Action::Remove(app)),
             (2, Action::Start(app)),
             (3, Action::Restart(app)),
             (1, Action::Scale(app, number)),
@@ -103,12 +125,18 @@ fn sequence(seed: u64) -> Vec<Step> {
             (6, Action::Move(host, number == 0)),
             (5, Action::Promote),
             (2, Action::Prune),
+            (3, Action::BackUp),
+            (3, Action::Restore),
+            (2, Action::RunJob),
+            (1, Action::Drain(host)),
             (1, Action::RemoveHost(host)),
             (3, Action::PowerOffOwner),
             (1, Action::PowerOff(host)),
             (1, Action::Isolate(host)),
             (1, Action::KillAgent(host)),
-            (5, Action::Mend),
+            (1, Action::HangAgent(host)),
+            (1, Action::FillDisk(host)),
+            (6, Action::Mend),
         ];
         let all: Vec<Action> =
             weighted.into_iter().flat_map(|(n, action)| vec![action; n]).collect();
@@ -125,7 +153,14 @@ impl Model {
 
     /// Returns true if no host has a fault.
     fn is_whole(&self) -> bool {
-        self.world.wires.cut.is_empty() && self.members().all(|host| self.world.can_ask(host, host))
+        let works = |host| self.world.can_ask(host, host) && !self.world.hosts[host].is_disk_full;
+        self.world.wires.cut.is_empty() && self.members().all(works)
+    }
+
+    /// Returns the time until no agent hangs.
+    fn hang_left(&self) -> Duration {
+        let ends = self.world.hosts.iter().map(|host| host.paused_until);
+        ends.fold(self.world.now, Moment::max).since(self.world.now)
     }
 
     /// Lets time pass, while containers write and agents tend volumes.
@@ -137,6 +172,10 @@ impl Model {
             for host in self.members() {
                 self.write(host);
                 self.world.tend_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
+            }
+            self.continue_restore();
+            if !self.is_whole() {
+                self.settled_since = self.world.now;
             }
             self.trace();
         }
@@ -182,8 +221,12 @@ impl Model {
 
     fn write(&mut self, host: usize) {
         let machine = &self.world.hosts[host];
-        let containers = machine.engine.truth(self.world.now);
-        if !machine.powered || containers.iter().all(|one| one.state != ContainerState::Running) {
+        let mut containers = machine.engine.truth(self.world.now).into_iter();
+        let is_written = containers.any(|one| {
+            let made = machine.engine.made(&one.id).expect("it was listed");
+            one.state == ContainerState::Running && made.volumes.values().any(|name| name == VOLUME)
+        });
+        if !machine.powered || !is_written {
             return;
         }
         let writes = self.world.contents.volumes.entry((host, VOLUME.to_owned())).or_default();
@@ -195,15 +238,27 @@ impl Model {
         self.confirmed.insert(self.n_writes);
     }
 
-    /// Ends partitions and restarts agents, and restores the power if asked to.
+    fn set_disk_full(&mut self, host: usize, is_full: bool) {
+        self.world.hosts[host].is_disk_full = is_full;
+        self.world.hosts[host].disk.files.set_room(is_full.then_some(0));
+    }
+
+    /// Ends partitions, frees disks and restarts agents, and restores the power if asked to.
     fn mend(&mut self, with_power: bool) {
         self.world.wires.cut.clear();
         for host in self.members() {
-            match (self.world.hosts[host].powered, &self.world.hosts[host].core) {
-                (false, _) if with_power => self.world.power_on(host),
-                (true, None) => self.world.start_agent(host),
-                (false, _) | (true, Some(_)) => {}
+            self.set_disk_full(host, false);
+            if with_power || self.world.hosts[host].powered {
+                self.revive(host);
             }
+        }
+    }
+
+    /// Starts a host or its agent, unless they are running.
+    fn revive(&mut self, host: usize) {
+        if self.world.hosts[host].core.is_none() {
+            self.set_disk_full(host, false);
+            self.world.power_on(host);
         }
     }
 
@@ -222,6 +277,11 @@ impl Model {
                 self.world.met.partitions += 1;
             }
             Action::KillAgent(host) => self.world.kill_agent(host),
+            Action::HangAgent(host) => {
+                self.world.hosts[host].paused_until = self.world.now + HANG;
+                self.world.met.pauses += 1;
+            }
+            Action::FillDisk(host) => self.set_disk_full(host, true),
             Action::Mend => self.mend(true),
             _ => {
                 let mut hosts = (at..at + N_HOSTS).map(|host| host % N_HOSTS);
@@ -238,10 +298,11 @@ impl Model {
             Action::DownWithVolumes(app) => {
                 // A container that is cut off would go on writing data that the user has given up.
                 self.mend(false);
-                self.pass(Duration::from_secs(15));
+                self.pass(self.hang_left() + Duration::from_secs(15));
                 self.down(at, app, Intent::RemoveWithVolumes)
             }
-            Action::Stop(app) => self.stop(at, app),
+            Action::Stop(app) => self.hold(at, app, Held::Stopped),
+            Action::Remove(app) => self.hold(at, app, Held::Removed),
             Action::Start(app) => self.start(at, app),
             Action::Restart(app) => self.restart(at, app),
             Action::Scale(app, count) => self.scale(at, app, count),
@@ -249,11 +310,17 @@ impl Model {
             Action::Move(to, waits) => self.move_volume(at, to, waits),
             Action::Promote => self.promote(at),
             Action::Prune => self.prune(at),
+            Action::BackUp => self.back_up(at),
+            Action::Restore => self.restore(at),
+            Action::RunJob => self.run_job(at),
+            Action::Drain(host) => self.set_availability(at, host, Availability::Drain),
             Action::RemoveHost(host) => self.remove_host(at, host),
             Action::PowerOffOwner
             | Action::PowerOff(_)
             | Action::Isolate(_)
             | Action::KillAgent(_)
+            | Action::HangAgent(_)
+            | Action::FillDisk(_)
             | Action::Mend => unreachable!("it is no command"),
         }
     }
@@ -271,6 +338,8 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
         rescued: None,
         is_doomed: false,
         removed: None,
+        backups: Backups::default(),
+        settled_since: Moment(0),
         n_ticks: 0,
         n_writes: 0,
         traced: is_traced.then(Default::default),
@@ -287,10 +356,18 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
         model.pass(Duration::from_millis(millis));
     }
     model.mend(true);
-    model.pass(Duration::from_secs(20));
+    model.pass(model.hang_left() + Duration::from_secs(20));
+    let at = model.members().next().expect("two are left");
+    for host in model.members() {
+        model.set_availability(at, host, Availability::Active);
+    }
     // If it started just as a move began, it holds that up.
     model.act(0, Action::Down(App::Blog));
-    let runs_again = (0..6).any(|_| {
+    let runs_again = (0..6).any(|attempt| {
+        if attempt == 4 && model.confirmed.is_empty() {
+            // Hosts that missed a `down -v` may have different copies, of which `up` chooses none.
+            model.act(0, Action::DownWithVolumes(App::Shop));
+        }
         let (is_up, before) = (model.act(0, Action::Up(App::Shop, 0)).is_some(), model.n_writes);
         model.pass(Duration::from_secs(15));
         is_up && model.n_writes > before
@@ -338,7 +415,8 @@ pub(crate) fn explore(seeds: Range<u64>) {
     }
     println!("data: seeds {seeds:?}, accepted {counts:?}");
     if seeds.end - seeds.start >= SEEDS {
-        for kind in ["Move", "Promote", "Prune", "Rollback", "DownWithVolumes"] {
+        for kind in ["Move", "Promote", "Prune", "Rollback", "DownWithVolumes", "Restore", "RunJob"]
+        {
             assert!(counts.contains_key(kind), "no `{kind}` took effect");
         }
     }

@@ -52,6 +52,8 @@ pub(crate) struct SimHost {
     /// The agent is stopped (SIGSTOP) until then.
     pub(crate) paused_until: Moment,
     pub(crate) disk: Disk,
+    /// Whether Docker has no room for more data.
+    pub(crate) is_disk_full: bool,
     pub(crate) held: Held,
     /// What its next core ignores.
     pub(crate) quarantine: BTreeSet<Suspect>,
@@ -814,6 +816,7 @@ impl SimHost {
             core: None,
             life: 0,
             paused_until: Moment(0),
+            is_disk_full: false,
             disk: Disk::default(),
             held: Held::default(),
             quarantine: BTreeSet::new(),
@@ -838,6 +841,7 @@ impl SimHost {
             capacity: Capacity { cpu_millis: 4000, memory: self.memory },
             platform: "linux/amd64".to_owned(),
             engine_version: "20.10.24".to_owned(),
+            disk_full: self.is_disk_full,
             store_failing: self.held.is_failing,
             yields_subnet: self.yields_subnet,
             inventory: self.inventory.clone(),

@@ -130,8 +130,11 @@ impl Walk {
             }
             names.sort();
             for name in names {
-                // It may have been deleted in the meantime.
-                let Ok(found) = below(root, &name) else { continue };
+                let found = match below(root, &name) {
+                    // It was deleted in the meantime.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    found => found?,
+                };
                 if found.metadata()?.is_dir() {
                     self.lines.push_str(&format!("folder {}\n", name.display()));
                     folders.push(name);

@@ -5,10 +5,9 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::docker::{CreateVolume, Engine};
+use crate::logic::standby::SUFFIX;
 use crate::model::{StandbyCopy, VolumeSpec};
 
-/// Suffix for the name of such a volume.
-const SUFFIX: &str = ".standby";
 /// Key of these volumes. No Compose file can have it.
 pub(super) const KEY: &str = "muster:standby";
 /// Folder with the journal.
@@ -68,10 +67,9 @@ impl Place {
     }
 }
 
-/// Accesses the disk in a thread of its own.
+/// Accesses the disk in a thread of its own, and returns an error as text.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
-    let result = tokio::task::spawn_blocking(work).await;
-    result.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| error.to_string())
+    crate::agent::volumes::blocking(work).await.map_err(|error| error.to_string())
 }

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::copies::{KEY, Place, blocking, name_of};
-use super::takeover::remove_copy;
+use super::takeover::{self, remove_copy};
 use crate::agent::cluster::Cluster;
 use crate::agent::rpc::{Header, PauseNote, encode};
 use crate::agent::volumes::aside::{Reason, set_aside, set_folder_aside};
@@ -69,7 +69,14 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
         let Ok(found) = cluster.core.look(move |core: &Core| work(&core.view(), now)).await else {
             return;
         };
-        let Work { orders, unneeded, orphaned, former } = found;
+        let Work { orders, unneeded, orphaned, former, takeovers } = found;
+        for (app, one) in takeovers.iter().filter(|(_, one)| due.get(&one.copy) != Some(&None)) {
+            let agent = (&*cluster.mover, &cluster.core, &cluster.observer);
+            if let Err(failure) = takeover::complete(&*cluster.engine, agent, app, one).await {
+                log(&failure.reason);
+            }
+            cluster.observer.look().await;
+        }
         for name in orphaned.iter().filter(|name| due.get(*name) != Some(&None)) {
             if let Err(reason) = cluster.set_copy_aside(name).await {
                 log(&reason);

@@ -4,21 +4,39 @@
 use std::path::Path;
 
 use super::copies::{Place, volume_of};
+use crate::agent::core_handle::CoreHandle;
+use crate::agent::observer::ObserverHandle;
 use crate::agent::volumes::aside::{Reason, set_aside};
-use crate::agent::volumes::{find, rename};
+use crate::agent::volumes::{Mover, TURN_TIMEOUT, find, rename};
 use crate::docker::{CreateVolume, Engine};
+use crate::logic::core::{Event, StandbyNews};
 use crate::logic::operation::{Continue, Failure};
+use crate::model::AppName;
 
-/// Makes volumes continue from a copy.
+/// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
 ///
 /// # Errors
 ///
-/// If the copy is missing or incomplete, or a container uses a volume with the same name.
-pub(in crate::agent) async fn carry_out<E: Engine>(
+/// If the copy is missing or incomplete, a container uses a volume with the same name, or the store cannot be written.
+pub(in crate::agent) async fn complete<E: Engine>(
     engine: &E,
-    app: &str,
+    (mover, core, observer): (&Mover<E>, &CoreHandle, &ObserverHandle),
+    app: &AppName,
     one: &Continue,
 ) -> Result<(), Failure> {
+    let keep = async |event| core.keep(event).await.map_err(|error| Failure::from(error.message));
+    let _turn = mover.wait_for_turn(&one.copy, TURN_TIMEOUT).await?;
+    // A plan that this host has made but cannot store would be lost in a crash.
+    keep(Event::Timer).await?;
+    carry_out(engine, app.as_str(), one).await?;
+    // To other hosts, a takeover that is done without its volume means that the volume was removed.
+    observer.look().await;
+    let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
+    keep(Event::Standby(Box::new(StandbyNews::TookOver(volumes, one.number)))).await?;
+    remove_copy(engine, &one.copy).await
+}
+
+async fn carry_out<E: Engine>(engine: &E, app: &str, one: &Continue) -> Result<(), Failure> {
     let place = Place::find(engine, &one.copy).await?;
     let lost = || format!("this host has lost its copy `{}`", volume_of(&one.copy));
     let place = place.ok_or_else(lost)?;
@@ -43,10 +61,7 @@ pub(in crate::agent) async fn carry_out<E: Engine>(
 /// # Errors
 ///
 /// If a container uses it, or Docker does not respond.
-pub(in crate::agent) async fn remove_copy<E: Engine>(
-    engine: &E,
-    name: &str,
-) -> Result<(), Failure> {
+pub(super) async fn remove_copy<E: Engine>(engine: &E, name: &str) -> Result<(), Failure> {
     if Place::find(engine, name).await?.is_some() {
         engine.remove_volume(&volume_of(name)).await?;
     }

@@ -19,7 +19,7 @@ use super::temporary::Temporary;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::volumes::size::allocated;
-use crate::agent::volumes::{STOP, await_others};
+use crate::agent::volumes::{STOP, await_others, blocking};
 use crate::docker::Engine;
 use crate::doctor::space_of;
 use crate::logic::core::{Event, Freeze};
@@ -158,13 +158,6 @@ async fn copy(from: PathBuf, to: PathBuf, pass: Pass) -> io::Result<u64> {
 pub(super) async fn flush(folder: PathBuf) -> Result<(), String> {
     let flush = move || Ok(syncfs(File::open(&folder)?)?);
     blocking(flush).await.map_err(|error| format!("cannot write to the disk: {error}"))
-}
-
-/// Accesses the disk in a thread of its own.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 #[cfg(test)]

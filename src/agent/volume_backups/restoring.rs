@@ -1,7 +1,7 @@
 //! Restores volumes of an app on all hosts. Each host first restores the files beside its volumes, then exchanges the
 //! content while the services are stopped on all hosts, so an aborted restore changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::copies::{flush, folder};
 use super::restic::Restic;
@@ -20,7 +20,6 @@ use crate::logic::Delta;
 use crate::logic::core::{Core, Freeze};
 use crate::logic::volume_backup::restore::{Wish, choose, is_moving, sample, spec_here};
 use crate::logic::volume_backup::together::Step;
-use crate::logic::volumes::handover::handover;
 use crate::model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
 
 /// Name of the temporary volume for test restores, without its suffix.
@@ -29,6 +28,14 @@ const SAMPLE: &str = "muster-check";
 /// What each host restores.
 type Orders = BTreeMap<HostId, RestoreHere>;
 
+/// A restore that has not begun.
+struct Prepared {
+    restored: VolumesRestored,
+    orders: Orders,
+    /// Images to load on this host. If there are any, their snapshot is the first entry of `restored`.
+    images: BTreeSet<String>,
+}
+
 impl<E: Engine> Agent<E> {
     /// Restores volumes of an app, or only returns what would be restored.
     pub(super) async fn restore_all(
@@ -36,13 +43,17 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
-        let snapshots = Restic::new(self, cluster).await?.snapshots().await?;
+        let restic = Restic::new(self, cluster).await?;
+        let snapshots = restic.snapshots().await?;
         let dry_run = request.dry_run;
         let id = cluster.identity.cluster().to_owned();
         let look = move |core: &Core| prepare(core, &id, &request, &snapshots);
-        let (mut restored, mut orders) = cluster.core.look(look).await??;
+        let Prepared { mut restored, mut orders, images } = cluster.core.look(look).await??;
         if dry_run {
             return Ok(restored);
+        }
+        if let Some(first) = restored.volumes.first_mut().filter(|_| !images.is_empty()) {
+            first.failure = cluster.restore_images(&restic, &first.snapshot, &images).await.err();
         }
         let number = wall_millis();
         if orders.len() > 1 {
@@ -67,7 +78,9 @@ impl<E: Engine> Agent<E> {
         });
         for (order, result) in futures_util::future::join_all(done).await {
             let Err(error) = result else { continue };
-            let failed = restored.volumes.iter_mut().filter(|one| one.host == order.host);
+            let failed = restored.volumes.iter_mut();
+            let failed = failed
+                .filter(|one| one.host == order.host && order.volumes.contains_key(&one.volume));
             failed.for_each(|one| one.failure = Some(error.message.clone()));
         }
         cluster.together.end(number);
@@ -221,10 +234,7 @@ fn volumes_of(core: &Core, order: &RestoreHere) -> Result<Vec<(CreateVolume, Sna
         let spec = spec.ok_or_else(|| {
             ApiError::user(format!("app `{}` has no volume `{name}` any more", order.app))
         })?;
-        // A handover can precede the plan.
-        if plan.is_some_and(|plan| is_moving(&view, (revision, plan), (key, name)))
-            || handover(&view, name, view.me).is_some()
-        {
+        if plan.is_some_and(|plan| is_moving(&view, (revision, plan), (key, name))) {
             return Err(ApiError::user(format!("volume `{name}` is moving between hosts")).hint(
                 "run `muster volume ls` to see where it is, and try again once it has arrived",
             ));
@@ -241,7 +251,7 @@ fn prepare(
     cluster: &str,
     request: &RestoreVolumes,
     snapshots: &[Snapshot],
-) -> Result<(VolumesRestored, Orders), ApiError> {
+) -> Result<Prepared, ApiError> {
     let app = AppName::from(request.app.as_str());
     let revision = running(core.state(), &app)?;
     let plan = core.state().plan(&app).ok_or_else(|| {
@@ -258,6 +268,15 @@ fn prepare(
     let chosen = choose(&view, (revision, plan), &wish, snapshots)
         .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
     let (mut volumes, mut orders) = (Vec::new(), Orders::new());
+    let (images, snapshot) = chosen.images.unzip();
+    volumes.extend(snapshot.map(|snapshot| RestoredVolume {
+        volume: snapshot.volume.clone(),
+        host: view.host_name(view.me),
+        snapshot,
+        replaces: false,
+        sets_aside: false,
+        failure: None,
+    }));
     for restore in chosen.volumes {
         let name = view.host_name(&restore.host);
         let has = |host: &HostId| {
@@ -283,5 +302,6 @@ fn prepare(
         let order = orders.entry(restore.host).or_insert_with(new);
         order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
     }
-    Ok((VolumesRestored { volumes, without: chosen.without }, orders))
+    let restored = VolumesRestored { volumes, without: chosen.without };
+    Ok(Prepared { restored, orders, images: images.unwrap_or_default() })
 }

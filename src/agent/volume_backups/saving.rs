@@ -13,7 +13,8 @@ use crate::agent::executor::why_failed;
 use crate::agent::handle::Agent;
 use crate::api::{ApiError, BackUp, HostBackedUp, SavedVolume};
 use crate::docker::{Engine, Exec};
-use crate::logic::volume_backup::{Caller, Group, Source, work};
+use crate::logic::core::Core;
+use crate::logic::volume_backup::{Caller, Group, Source, images, work};
 use crate::model::{
     ContainerState, Generation, Hook, HostBackups, ReplicaId, VolumeBackup, WallSeconds,
 };
@@ -45,14 +46,18 @@ impl<E: Engine> Agent<E> {
         // A container may have started or stopped a moment ago.
         cluster.observer.look().await;
         let apps = request.apps.clone();
-        let mut found = cluster.core.look(move |core| work(&core.view(), &apps)).await?;
+        let look = move |core: &Core| {
+            let view = core.view();
+            (work(&view, &apps), images::to_back_up(&view, &apps))
+        };
+        let (mut found, images) = cluster.core.look(look).await?;
         for group in &mut found.groups {
             drop_missing(&*self.engine, group).await;
         }
         found.groups.retain(|group| !group.volumes.is_empty());
         // Before any service stops.
         let opened = match is_scheduled {
-            _ if found.groups.is_empty() => Ok(()),
+            _ if found.groups.is_empty() && images.is_empty() => Ok(()),
             true => restic.await_open().await,
             false => restic.open().await,
         };
@@ -69,6 +74,15 @@ impl<E: Engine> Agent<E> {
                 (source.clone(), outcomes.remove(&source.name).unwrap_or_else(lost))
             };
             let results: Vec<(Source, Outcome)> = group.volumes.iter().map(of).collect();
+            volumes.extend(results.iter().map(shown));
+            cluster.report_backups(|report| note(report, &results, now)).await?;
+        }
+        for one in images {
+            let outcome = match &opened {
+                Ok(()) => cluster.back_up_images(&restic, &one).await,
+                Err(reason) => Err(reason.clone()),
+            };
+            let (results, now) = ([(one.source, outcome)], cluster.core.now().wall);
             volumes.extend(results.iter().map(shown));
             cluster.report_backups(|report| note(report, &results, now)).await?;
         }
@@ -90,7 +104,7 @@ async fn drop_missing<E: Engine>(engine: &E, group: &mut Group) {
     let mut kept = Vec::new();
     for source in std::mem::take(&mut group.volumes) {
         // After an error, the backup fails with its reason.
-        if !matches!(engine.volume(&source.name).await, Ok(None)) {
+        if source.in_transit || !matches!(engine.volume(&source.name).await, Ok(None)) {
             kept.push(source);
         }
     }
@@ -144,6 +158,10 @@ impl<E: Engine> Agent<E> {
         restic: &Restic<'_, E>,
         group: &Group,
     ) -> BTreeMap<String, Outcome> {
+        if let Some(Source { name, .. }) = group.volumes.iter().find(|source| source.in_transit) {
+            let reason = format!("`{name}` is moving between hosts; try again once it has arrived");
+            return all_failed(&group.volumes, &reason).collect();
+        }
         let (copied, live): (Vec<&Source>, Vec<&Source>) =
             group.volumes.iter().partition(|source| source.stops);
         let turns = group.volumes.iter().map(|source| cluster.mover.turn(&source.name));

@@ -11,11 +11,11 @@ use std::time::Duration;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
-use super::copies::blocking;
 use super::temporary::{self, Temporary};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::volumes::aside::{Reason, set_folder_aside};
+use crate::agent::volumes::blocking;
 use crate::docker::Engine;
 use crate::logic::core::{Event, Freeze};
 use crate::model::WallSeconds;

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use muster_sync::Pass;
 use tokio::io::AsyncWriteExt;
+use tokio::time::{Instant, sleep};
 use tokio_util::io::SyncIoBridge;
 
-use super::{STOP, aside, await_release, blocking, note};
+use super::{LOOK, STOP, aside, await_release, blocking, note};
 use crate::agent::cluster::Cluster;
 use crate::docker::Engine;
 use crate::logic::core::{Core, StandbyNews};
@@ -86,7 +87,18 @@ async fn folder<E: Engine>(
         return Err(format!("the host has handed it over to `{other}`"));
     }
     note(&cluster.core, StandbyNews::HandedOver(name.to_owned(), to)).await?;
-    // A container may have been starting.
+    let deadline = Instant::now() + STOP;
+    loop {
+        let volume = name.to_owned();
+        let is_starting = cluster.core.look(move |core| core.is_starting_on(&volume)).await;
+        match is_starting.map_err(|error| error.message)? {
+            false => break,
+            true if Instant::now() > deadline => {
+                return Err("a container is starting on it".to_owned());
+            }
+            true => sleep(LOOK).await,
+        }
+    }
     await_release(engine, name, STOP).await?;
     Ok(folder)
 }

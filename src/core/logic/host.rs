@@ -80,6 +80,14 @@ pub struct Desired<'a> {
     pub kept_out: Option<&'static str>,
 }
 
+impl Desired<'_> {
+    /// Stops it within `timeout` seconds, unless a user has already stopped or removed it.
+    pub(super) fn keep_stopped(&mut self, timeout: Option<u32>) {
+        let stopped = self.hold.filter(|hold| hold.state.is_stopped());
+        self.hold = Some(stopped.unwrap_or(Hold { state: Held::Stopped, timeout }));
+    }
+}
+
 /// A request to a container.
 #[derive(Debug, Clone, Copy)]
 pub struct Due<'a> {

@@ -9,8 +9,8 @@ use super::coordinator::weight;
 use super::schedule::unfit;
 use super::view::ClusterView;
 use crate::model::{
-    Availability, Deployment, HostId, Intent, Liveness, Moment, PullPolicy, normal_reference,
-    split_tag,
+    Availability, ContainerSpec, Deployment, HostId, Intent, Liveness, Moment, PullPolicy,
+    normal_reference, split_tag,
 };
 
 /// Start of the tags that `muster up` gives to the images that it builds.
@@ -57,6 +57,12 @@ impl Schedule {
     }
 }
 
+/// Returns true if the image of a container was built, or is never pulled.
+pub(super) fn is_local(container: &ContainerSpec) -> bool {
+    split_tag(&normal_reference(&container.image)).1.starts_with(BUILT)
+        || container.pull_policy == PullPolicy::Never
+}
+
 /// Returns the images of running apps that only this host has, and that another one can keep.
 pub fn singles(view: &ClusterView<'_>) -> Vec<Single> {
     let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
@@ -74,10 +80,9 @@ pub fn singles(view: &ClusterView<'_>) -> Vec<Single> {
             if !here.facts.images.contains(&image) || is_elsewhere(&image) {
                 continue;
             }
-            let is_built = split_tag(&image).1.starts_with(BUILT);
             found.entry(image).or_insert_with_key(|image| Single {
                 image: container.image.clone(),
-                may_be_pulled: !is_built && container.pull_policy != PullPolicy::Never,
+                may_be_pulled: !is_local(container),
                 hosts: keepers(view, image, deployment, &here.facts.platform),
             });
         }

@@ -19,6 +19,8 @@ use crate::model::{
 
 /// How long a host has to be silent before a copy takes over by itself. Its services stop writing earlier.
 pub const TAKE_OVER: Duration = Duration::from_secs(60);
+/// Suffix for the name of the Docker volume that holds a copy.
+pub const SUFFIX: &str = ".standby";
 /// Fewest members of a cluster in which a copy takes over by itself. In a smaller one, no majority is left after a
 /// failure.
 pub const MEMBERS_MIN: usize = 3;

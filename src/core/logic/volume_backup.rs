@@ -1,6 +1,8 @@
 //! Decides which volumes of this host are backed up, which of them together, and whether services stop for it.
-//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, and [`together`] coordinates hosts. Copies nothing.
+//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`] adds
+//! built images. Copies nothing.
 
+pub mod images;
 mod own;
 pub mod restore;
 pub mod rounds;
@@ -12,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::own::own_volumes;
 use super::targets::spec_of;
 use super::view::ClusterView;
+use super::volumes::handover::is_in_transit;
 use crate::model::{
     AppName, Assignment, Deployment, Generation, Hook, Intent, MountSource, NotBackedUp, Phase,
     Plan, Reach, ReplicaId, Replicas, SealedRevision, ServiceName, VolumeRules, VolumeSpec,
@@ -53,6 +56,8 @@ pub struct Source {
     pub stops: bool,
     /// Names of containers that only read it, and continue to run.
     pub readers: BTreeSet<String>,
+    /// Whether its current data is on the way to or from this host, so that its backup has to fail.
+    pub in_transit: bool,
 }
 
 /// A replica that runs commands for the backup.
@@ -77,7 +82,11 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
             finder.look_at(view, plan, revision);
         }
     }
-    finder.finish(apps)
+    let mut work = finder.finish(apps);
+    for source in work.groups.iter_mut().flat_map(|group| &mut group.volumes) {
+        source.in_transit = is_in_transit(view, &source.name);
+    }
+    work
 }
 
 /// Returns why a volume cannot be backed up.
@@ -272,6 +281,7 @@ impl Finder {
                     exclude: found.rules.exclude.iter().cloned().collect(),
                     stops,
                     readers: found.readers.clone(),
+                    in_transit: false,
                     name,
                 });
             }

@@ -14,7 +14,9 @@ pub mod uses;
 use std::collections::BTreeSet;
 
 use super::view::ClusterView;
-use crate::model::{AppName, Intent, Revision, SealedRevision};
+use crate::model::{
+    AppName, Assignment, Intent, ReplicaId, Replicas, Revision, SealedRevision, ServiceName,
+};
 
 /// Returns the last revision in which an app ran, unless it was removed with its volumes.
 pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedRevision> {
@@ -24,6 +26,24 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
         Intent::Remove => runs(view, app).max_by_key(|one| (one.sequence, one.id())),
         Intent::RemoveWithVolumes => None,
     }
+}
+
+/// Returns true if a revision runs a container of any of these services.
+pub fn has_container(revision: &Revision, services: &BTreeSet<ServiceName>) -> bool {
+    let mut all = services.iter().filter_map(|one| revision.deployments.get(one));
+    all.any(|one| {
+        one.replicas != Replicas::Count(0) && one.held.is_none_or(|hold| !hold.state.is_stopped())
+    })
+}
+
+/// Returns false if the revision of a replica is known, and does not give it this volume or path.
+pub fn may_mount(view: &ClusterView<'_>, assignment: &Assignment, data: &str) -> bool {
+    let ReplicaId { app, service, index } = &assignment.replica;
+    let own = view.state.revision(app, &assignment.revision);
+    own.and_then(|own| Some((own, own.pod(service)?))).is_none_or(|(own, pod)| {
+        let mut all = own.local_data(&pod).into_iter().chain(own.replica_data(&pod, *index));
+        all.any(|one| one.name == data)
+    })
 }
 
 /// Returns the stored revisions in which an app ran.

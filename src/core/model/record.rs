@@ -258,7 +258,7 @@ pub struct HostFacts {
     /// Whether it completes the move of a volume that no container mounts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub completes_moves: bool,
-    /// Whether it sets aside the data that a restore replaces. Older agents delete it.
+    /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
     /// Whether it serves web addresses (`x-ingress`).

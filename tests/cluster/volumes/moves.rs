@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, wait_for};
 
 pub(crate) const DATABASE: &str = "services:
   db:
@@ -20,8 +20,19 @@ pub(crate) const WRITER: &str = "i=0; while [ ! -e stop ] && [ $i -lt 100000 ]; 
 
 /// Runs SQL in the database and returns the result.
 pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {
-    let command = ["exec", "-T", "db", "psql", "-AtqU", "postgres", "-c", text];
-    cluster.muster_in("h1", folder, &command).success()
+    exec_in_db(cluster, folder, &["psql", "-AtqU", "postgres", "-c", text])
+}
+
+/// Runs a program in the service `db`. `exec` is refused while an update of its standby copy pauses the container.
+#[track_caller]
+pub(crate) fn exec_in_db(cluster: &Cluster, folder: &Path, command: &[&str]) -> String {
+    let mut last = None;
+    wait_for("the container is not paused", SOON, || {
+        let ended = cluster.muster_in("h1", folder, &[&["exec", "-T", "db"], command].concat());
+        let Ended { stdout, stderr, .. } = last.insert(ended);
+        !stdout.contains("paused") && !stderr.contains("paused") && !stderr.contains("is starting")
+    });
+    last.expect("it was awaited").success()
 }
 
 /// Returns the numbers that the database has confirmed to [`WRITER`].

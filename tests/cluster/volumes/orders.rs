@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, wait_for};
+use crate::volumes::moves::exec_in_db;
 
 /// A service that takes a while to stop if it finds the file `slow`.
 const SHOP: &str = "services:
@@ -36,17 +37,9 @@ impl<'a> App<'a> {
         assert!(ended.code != 0 && ended.stderr.contains(why), "{line}: {ended:?}");
     }
 
-    /// Runs a script in the container, which may be paused for an update of its standby copy.
     #[track_caller]
     fn exec(&self, script: &str) -> String {
-        let mut last = None;
-        wait_for("the container is not paused", SOON, || {
-            let command = ["exec", "-T", "db", "sh", "-c", script];
-            let ended = self.cluster.muster_in("h1", &self.folder, &command);
-            let Ended { stdout, stderr, .. } = last.insert(ended);
-            !stderr.contains("paused") && !stdout.contains("paused")
-        });
-        last.expect("it was awaited").success()
+        exec_in_db(self.cluster, &self.folder, &["sh", "-c", script])
     }
 
     #[track_caller]
@@ -149,11 +142,19 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     blog.run("up --no-monitor").success();
     assert_eq!(blog.log(), "one two");
 
-    // A container that muster does not know.
+    // A move does not retry an update that has failed.
     let wiki = App::new(&cluster, "wiki", SHOP);
     blog.run("down").success();
     wiki.run("up --no-monitor").success();
-    let host = cluster.host_of("db");
+    App::new(&cluster, "wiki", &SHOP.replace("'trap", "'exit 1; trap"))
+        .refuses("up", "rolled back");
+    cluster.await_settled("h1", "wiki");
+    let [_, host] = cluster.sides_of("db");
+    wiki.run(&format!("volume mv wiki_data {host}")).success();
+    assert_eq!(cluster.host_of("db"), host);
+    wiki.run("restart").success();
+
+    // A container that muster does not know.
     cluster.docker(&host, &["create", "--name", "mine", "-v", "wiki_data:/data", "busybox:1"]);
     let removed = wiki.run("down -v");
     assert!(removed.code == 0 && removed.stderr.contains("`mine` uses it"), "{removed:?}");
@@ -188,7 +189,13 @@ fn a_standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.await_copy("one");
     shop.switch_off_h2();
     shop.refuses("node rm h2", "muster volume promote shop_data");
+    shop.run("scale --detach db=0").success();
     shop.run("volume promote -y shop_data").success();
+    wait_for("the takeover needs no container", SOON, || {
+        cluster.exec("h1", &["grep", "one", "/var/lib/docker/volumes/shop_data/_data/log"]).code
+            == 0
+    });
+    shop.run("scale db=1").success();
     shop.append("two");
     shop.run("restart db").success();
     shop.run("scale db=1").success();

@@ -27,6 +27,20 @@ fn begin(cluster: &Cluster, file: &str, options: &str) -> PathBuf {
     folder
 }
 
+/// Restores the cluster on new disks and engines with these images, at the addresses of the old ones.
+fn lose_all_hosts(cluster: &Cluster, folder: &Path, images: &[&str]) {
+    run(cluster, folder, "MUSTER cluster backup save.age --passphrase-file pass");
+    cluster.control(&["down"]);
+    cluster.control(&["up", &cluster.n_hosts.to_string()]);
+    cluster.hosts().iter().for_each(|host| cluster.start_agent(host));
+    cluster.load_everywhere(images);
+    run(cluster, folder, "MUSTER cluster restore save.age -y --passphrase-file pass");
+    let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
+    for node in lost {
+        cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
+    }
+}
+
 #[test]
 fn a_new_cluster_gets_the_data_of_a_lost_one() {
     let cluster = Cluster::form(2);
@@ -45,18 +59,7 @@ fn a_new_cluster_gets_the_data_of_a_lost_one() {
     wait_for("more writes", LATER, || confirmed(&folder).len() > after + 5);
     run(&cluster, &folder, "touch stop");
     wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
-    run(&cluster, &folder, "MUSTER cluster backup save.age --passphrase-file pass");
-
-    // New disks and engines with the addresses of the old ones.
-    cluster.control(&["down"]);
-    cluster.control(&["up", "2"]);
-    ["h1", "h2"].iter().for_each(|host| cluster.start_agent(host));
-    cluster.load_everywhere(&["postgres:15", RESTIC]);
-    run(&cluster, &folder, "MUSTER cluster restore save.age -y --passphrase-file pass");
-    let lost = cluster.nodes("h1").into_iter().filter(|node| node.liveness == Liveness::Dead);
-    for node in lost {
-        cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
-    }
+    lose_all_hosts(&cluster, &folder, &["postgres:15", RESTIC]);
     cluster.await_settled("h1", "shop");
     let unasked = cluster.shell("h1", &folder, "MUSTER restore");
     assert!(unasked.stderr.contains("set aside for 7 days"), "{unasked:?}");
@@ -67,6 +70,36 @@ fn a_new_cluster_gets_the_data_of_a_lost_one() {
     let lost: Vec<_> = before.iter().filter(|n| !there.contains(n)).collect();
     assert!(lost.is_empty(), "{lost:?} of {} are lost", before.len());
     run(&cluster, &folder, "MUSTER backup check");
+}
+
+const BUILT: &str = r#"services:
+  site:
+    build: { context: ., dockerfile_inline: "FROM busybox:1\nRUN echo built >/page" }
+    command: [sleep, 1d]
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+volumes:
+  data:
+"#;
+
+#[test]
+fn a_new_cluster_gets_the_built_images_of_a_lost_one() {
+    let cluster = Cluster::form(1);
+    cluster.load_everywhere(&["busybox:1", RESTIC]);
+    let folder = begin(&cluster, BUILT, "--no-schedule");
+    run(&cluster, &folder, "MUSTER exec -T site sh -c 'echo written >/data/page'");
+    let table = run(&cluster, &folder, "MUSTER backup run");
+    assert!(table.contains("shop/images-"), "{table}");
+
+    lose_all_hosts(&cluster, &folder, &[RESTIC]);
+    wait_for("the service has a host", SOON, || {
+        cluster.shell("h1", &folder, "MUSTER restore --dry-run").code == 0
+    });
+    run(&cluster, &folder, "MUSTER restore -y");
+    assert_eq!(
+        run(&cluster, &folder, "MUSTER exec -T site cat /page /data/page"),
+        "built\nwritten"
+    );
 }
 
 const DUMPED: &str = "services:

@@ -13,14 +13,16 @@ use muster::logic::volumes::admission::{Admitted, admit};
 use muster::logic::volumes::uses::{Use, current_on, other_user, uses};
 use muster::logic::volumes::{last_run, moves};
 use muster::model::{
-    AppName, DataCopy, Held, Hold, Intent, Liveness, Revision, SealedRevision, StandbyRules,
+    AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life, Liveness,
+    RestartPolicy, Revision, RunRequest, RunWish, SealedRevision, StandbyRules, Variant,
 };
 
 use super::contents::standby;
-use super::{App, Model, VOLUME};
+use super::{App, Model, RENAMED, VOLUME};
 use crate::apps::{removed, shop, shop_name};
 use crate::world::Told;
 
+const JOB: &str = "import";
 /// Maximum time that a command waits for its result.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time until a takeover is planned and on disk, so that its command returns.
@@ -45,18 +47,29 @@ impl App {
         for volume in file.volumes.values_mut() {
             volume.external = self == Self::Blog;
             volume.standby = (self == Self::Shop).then(StandbyRules::default);
+            if version == RENAMED {
+                (volume.name, volume.external) = (format!("{}_other", self.name()), false);
+            }
         }
+        let mut deployment = file.deployments.values().next().expect("it has `db`").clone();
+        deployment.container.image = "job:1".to_owned();
+        (deployment.restart, deployment.life) = (RestartPolicy::Never, Life::OneShot);
+        file.jobs.insert(JOB.into(), Job { deployment, manual: true, schedule: Vec::new() });
         file
     }
 }
 
+fn has_volume(revision: &SealedRevision) -> bool {
+    revision.volumes.values().any(|spec| spec.name == VOLUME)
+}
+
 impl Model {
-    fn core(&self, at: usize) -> &Core {
+    pub(super) fn core(&self, at: usize) -> &Core {
         self.world.hosts[at].core.as_ref().expect("commands run on hosts with an agent")
     }
 
     /// Returns the hosts that a host considers alive, and that answer.
-    fn responding(&self, at: usize) -> Vec<usize> {
+    pub(super) fn responding(&self, at: usize) -> Vec<usize> {
         let view = self.core(at).view();
         let is_alive = |host: &usize| view.liveness(&self.world.hosts[*host].id) == Liveness::Alive;
         let all = 0..self.world.hosts.len();
@@ -65,9 +78,14 @@ impl Model {
     }
 
     /// Returns the current revision of a running app.
-    fn running(&self, at: usize, app: App) -> Option<SealedRevision> {
+    pub(super) fn running(&self, at: usize, app: App) -> Option<SealedRevision> {
         let winner = self.core(at).state().winner(&app.name());
         winner.filter(|winner| winner.intent == Intent::Run).cloned()
+    }
+
+    /// The same if it has the volume.
+    pub(super) fn mounting(&self, at: usize, app: App) -> Option<SealedRevision> {
+        self.running(at, app).filter(has_volume)
     }
 
     /// Does what the agent does with a submit. A user who is warned about other copies of the data does not go on.
@@ -120,8 +138,9 @@ impl Model {
         self.submit(at, revision, command).map(drop)
     }
 
-    pub(super) fn stop(&mut self, at: usize, app: App) -> Option<()> {
-        let hold = Some(Hold { state: Held::Stopped, timeout: None });
+    /// Runs `stop` or `rm`.
+    pub(super) fn hold(&mut self, at: usize, app: App, state: Held) -> Option<()> {
+        let hold = Some(Hold { state, timeout: None });
         self.edit(at, app, "stop", |all| {
             all.deployments.values_mut().for_each(|one| one.held = hold)
         })
@@ -146,10 +165,37 @@ impl Model {
         self.submit(at, revision, "rollback").map(drop)
     }
 
+    pub(super) fn run_job(&mut self, at: usize) -> Option<()> {
+        let app = self.running(at, App::Shop)?.app.clone();
+        let wish = RunWish::Run { of: JOB.into(), variant: Variant::default() };
+        let request = RunRequest { number: self.core(at).next_request(&app), wish, by: None };
+        self.world.change(at, Event::Asked(app, request)).then_some(())
+    }
+
+    /// Drains a host, or ends that.
+    pub(super) fn set_availability(
+        &mut self,
+        at: usize,
+        host: usize,
+        availability: Availability,
+    ) -> Option<()> {
+        let id = self.world.hosts[host].id.clone();
+        let before = self.core(at).view().hosts.get(&id)?.wanted.map_or(0, |wanted| wanted.number);
+        let wanted = HostWanted { number: before + 1, availability, labels: None };
+        self.world.change(at, Event::Wanted(id, wanted)).then_some(())
+    }
+
     pub(super) fn down(&mut self, at: usize, app: App, intent: Intent) -> Option<()> {
-        let has_run = last_run(&self.core(at).view(), &app.name()).is_some();
+        let had_volume = last_run(&self.core(at).view(), &app.name()).is_some_and(has_volume);
         let admitted = self.submit(at, Revision { app: app.name(), ..removed(intent) }, "down")?;
-        if intent == Intent::RemoveWithVolumes && has_run && admitted.removal.kept().is_empty() {
+        // Hosts stop its containers without a grace period, which would be a fault once it is up again.
+        self.world.run_for(Duration::from_millis(100));
+        if intent == Intent::Remove || app == App::Blog {
+            return Some(());
+        }
+        let is_kept = admitted.removal.kept().contains_key(VOLUME);
+        self.rescued = self.rescued.filter(|_| is_kept);
+        if had_volume && !is_kept || admitted.removal.deleted.contains(VOLUME) {
             // The plan has said so, and the command waits.
             self.is_doomed = true;
             let hosts = self.responding(at);
@@ -158,7 +204,6 @@ impl Model {
             });
             self.is_doomed = false;
             self.confirmed.clear();
-            self.rescued = None;
         }
         Some(())
     }
@@ -187,7 +232,7 @@ impl Model {
                 && used_on.is_none_or(|used_on| used_on == model.world.hosts[host].id)
         };
         let from = hosts.iter().copied().find(|host| is_owner(self, *host))?;
-        let current = self.running(at, App::Shop).filter(|_| hosts.contains(&to))?;
+        let current = self.mounting(at, App::Shop).filter(|_| hosts.contains(&to))?;
         let [source, target] = [from, to].map(|host| self.world.hosts[host].id.clone());
         if from != to {
             let (key, spec) = current.volumes.clone().pop_first().expect("it has one");
@@ -199,9 +244,11 @@ impl Model {
             moves::order(all, &current, VOLUME, &source, &target)
         })?;
         if waits && from != to && self.is_whole() {
-            // An app that has started at the same moment holds it up, and the command fails.
+            // A command at the same moment may overrule it or hold it up, and this one fails.
             self.await_result("`volume mv`", |model| {
-                is_owner(model, to) || model.running(at, App::Blog).is_some()
+                is_owner(model, to)
+                    || model.mounting(at, App::Blog).is_some()
+                    || model.running(at, App::Shop).is_none_or(|now| now.origin.command != command)
             });
         }
         Some(())
@@ -209,11 +256,12 @@ impl Model {
 
     /// Promotes the standby copy. The user has made sure that the old host is off.
     pub(super) fn promote(&mut self, at: usize) -> Option<()> {
-        let (revision, view) = (self.running(at, App::Shop)?, self.core(at).view());
+        let (revision, view) = (self.mounting(at, App::Shop)?, self.core(at).view());
         let (plan, group) = (view.plans.get(&revision.app)?, groups(&revision).pop()?);
         let from = group.host(&plan.pins).filter(|from| view.liveness(from) == Liveness::Dead)?;
         let is_shared = other_user(&view, &revision.app, &[VOLUME.to_owned()].into()).is_some();
-        if is_shared || self.world.hosts[self.world.index[from]].powered {
+        let old = self.world.index[from];
+        if is_shared || self.world.hosts[old].powered {
             return None;
         }
         let (host, _) =
@@ -225,13 +273,19 @@ impl Model {
         self.confirmed.retain(|write| copy.contains(write));
         self.world.event(coordinator, Event::Promoted(VOLUME.to_owned(), host));
         self.pass(CONFIRMATION);
+        if self.responding(at).len() * 2 < self.members().count() {
+            // As the manual says, the other hosts have to hear of it before the old one returns.
+            self.world.wires.cut.clear();
+            self.members().filter(|host| *host != old).for_each(|host| self.revive(host));
+            self.pass(self.hang_left() + Duration::from_secs(10));
+        }
         Some(())
     }
 
-    /// Removes unused volumes. The list that the user confirms only announces a loss if no app is up.
+    /// Removes unused volumes. The list that the user confirms only announces a loss if no app mounts the volume.
     pub(super) fn prune(&mut self, at: usize) -> Option<()> {
         let is_idle = |host: &usize| {
-            [App::Shop, App::Blog].iter().all(|app| self.running(*host, *app).is_none())
+            [App::Shop, App::Blog].iter().all(|app| self.mounting(*host, *app).is_none())
         };
         let idle: Vec<usize> = self.responding(at).into_iter().filter(is_idle).collect();
         let mut pruned = None;
@@ -260,15 +314,16 @@ impl Model {
     pub(super) fn remove_host(&mut self, at: usize, host: usize) -> Option<()> {
         let id = self.world.hosts[host].id.clone();
         // The real command stores the removal on two hosts before it returns.
-        if self.world.hosts[host].powered || self.removed.is_some() || self.responding(at).len() < 2
-        {
+        let able =
+            self.responding(at).into_iter().filter(|one| !self.world.hosts[*one].is_disk_full);
+        if self.world.hosts[host].powered || self.removed.is_some() || able.count() < 2 {
             return None;
         }
         let view = self.core(at).view();
         let is_announced =
             view.plans.values().any(|plan| current_on(&view, plan, &id).contains(VOLUME));
-        let is_unused =
-            [App::Shop, App::Blog].iter().all(|app| last_run(&view, &app.name()).is_none());
+        let mut apps = [App::Shop, App::Blog].into_iter();
+        let is_unused = !apps.any(|app| last_run(&view, &app.name()).is_some_and(has_volume));
         if is_announced || is_unused {
             let others = (0..self.world.hosts.len()).filter(|other| *other != host);
             let copies = others.flat_map(|other| self.world.contents.of(other, &standby(VOLUME)));

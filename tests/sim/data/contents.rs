@@ -9,7 +9,7 @@ use muster::logic::operation::{Continue, Failure, RunReplica};
 use muster::logic::standby::work::{Former, Order, work};
 use muster::logic::volumes::handover;
 use muster::logic::volumes::moves::{self, Move};
-use muster::model::{HostId, StandbyCopy, VolumeSpec};
+use muster::model::{AppName, HostId, StandbyCopy, VolumeSpec};
 
 use crate::world::World;
 
@@ -83,7 +83,10 @@ impl World {
         let source = self.index[from];
         self.hosts[source].engine.tick(self.now);
         let users = self.hosts[source].engine.volume_users(name).unwrap_or_default();
-        match self.can_ask(host, source) && self.has_volume(source, name) {
+        match self.can_ask(host, source)
+            && !self.hosts[host].is_disk_full
+            && self.has_volume(source, name)
+        {
             true if !is_last || users.is_empty() => Ok(self.contents.of(source, name)),
             true | false => Err(format!("cannot copy volume `{name}`").into()),
         }
@@ -124,12 +127,14 @@ impl World {
         if handover::other_recipient(&view, name, &to).is_some() {
             return Err(format!("volume `{name}` was handed over").into());
         }
-        self.note(source, StandbyNews::HandedOver(name.clone(), to));
+        self.note(source, StandbyNews::HandedOver(name.clone(), to))?;
         // The last changes take time, in which anything can happen.
-        if self.rng.below(3) == 0 {
+        let is_starting =
+            self.hosts[source].core.as_ref().is_none_or(|core| core.is_starting_on(name));
+        if self.rng.below(3) == 0 || is_starting {
             return Err("the copy was interrupted".to_owned().into());
         }
-        self.note(host, StandbyNews::Arrived(name.clone()));
+        self.note(host, StandbyNews::Arrived(name.clone()))?;
         if !self.contents.of(host, name).is_empty() {
             return Err(format!("volume `{name}` is not empty").into());
         }
@@ -137,25 +142,27 @@ impl World {
         self.delete_volume(host, &incoming).map(drop).map_err(|error| failed(&error))
     }
 
+    fn take_over(&mut self, host: usize, app: &AppName, one: &Continue) -> Result<(), Failure> {
+        let Continue { copy, volumes, number, .. } = one;
+        self.flush(host)?;
+        // Other scenarios only pretend to make copies.
+        if self.has_volume(host, &standby(copy)) {
+            let (key, spec) = volumes.first_key_value().expect("a copy has a volume");
+            self.set_aside(host, &spec.name).map_err(|error| failed(&error))?;
+            let writes =
+                self.delete_volume(host, &standby(copy)).map_err(|error| failed(&error))?;
+            let volume =
+                CreateVolume { app: app.to_string(), key: key.clone(), spec: spec.clone() };
+            self.fill(host, &volume, writes)?;
+        }
+        self.look(host);
+        let names = volumes.values().map(|volume| volume.name.clone()).collect();
+        self.note(host, StandbyNews::TookOver(names, *number))
+    }
+
     /// Brings the data of a replica to its host, before its container is created.
     pub(crate) fn fetch_data(&mut self, host: usize, run: &RunReplica) -> Result<(), Failure> {
-        for Continue { copy, volumes, number, .. } in &run.continues {
-            // Other scenarios only pretend to make copies.
-            if self.has_volume(host, &standby(copy)) {
-                let (key, spec) = volumes.first_key_value().expect("a copy has a volume");
-                let app = run.replica.app.to_string();
-                self.set_aside(host, &spec.name).map_err(|error| failed(&error))?;
-                let writes =
-                    self.delete_volume(host, &standby(copy)).map_err(|error| failed(&error))?;
-                self.fill(
-                    host,
-                    &CreateVolume { app, key: key.clone(), spec: spec.clone() },
-                    writes,
-                )?;
-            }
-            let names = volumes.values().map(|volume| volume.name.clone()).collect();
-            self.note(host, StandbyNews::TookOver(names, *number));
-        }
+        run.continues.iter().try_for_each(|one| self.take_over(host, &run.replica.app, one))?;
         if run.volumes.values().any(|spec| spec.external && !self.has_volume(host, &spec.name)) {
             return Err("an external volume does not exist".to_owned().into());
         }
@@ -163,8 +170,17 @@ impl World {
         volumes(run).iter().try_for_each(|volume| self.complete_move(host, volume, from))
     }
 
-    fn note(&mut self, host: usize, news: StandbyNews) {
+    /// Tells the core of a host, and fails unless that is on its disk.
+    fn note(&mut self, host: usize, news: StandbyNews) -> Result<(), Failure> {
         self.event(host, Event::Standby(Box::new(news)));
+        self.flush(host)
+    }
+
+    fn flush(&self, host: usize) -> Result<(), Failure> {
+        match self.hosts[host].held.is_refused() {
+            true => Err("cannot write to the store".to_owned().into()),
+            false => Ok(()),
+        }
     }
 
     /// Does one round of the tasks that complete moves and tend standby copies. Those are only updated if `is_due`.
@@ -187,18 +203,21 @@ impl World {
                 None => self.set_aside(host, &moves::incoming(&volume.spec.name)).is_ok(),
             };
         }
+        for (app, one) in &found.takeovers {
+            _ = self.take_over(host, app, one);
+        }
         for name in found.orphaned {
             self.set_aside(host, &standby(&name)).expect("no container mounts a copy");
-            self.note(host, StandbyNews::Removed(name));
+            _ = self.note(host, StandbyNews::Removed(name));
         }
         for name in found.unneeded {
             self.delete_volume(host, &standby(&name)).expect("no container mounts a copy");
-            self.note(host, StandbyNews::Removed(name));
+            _ = self.note(host, StandbyNews::Removed(name));
         }
         for Former { spec, number, .. } in found.former {
             // Its old container may not be gone yet.
             if self.set_aside(host, &spec.name).is_ok() {
-                self.note(host, StandbyNews::TookOver([spec.name].into(), number));
+                _ = self.note(host, StandbyNews::TookOver([spec.name].into(), number));
             }
         }
         for order in found.orders.into_iter().filter(|_| is_due) {
@@ -217,6 +236,6 @@ impl World {
         self.fill(host, &volume, writes).expect("the engine runs");
         let at = self.wall(self.index[&from]);
         let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
-        self.note(host, StandbyNews::Copied(name, copy));
+        _ = self.note(host, StandbyNews::Copied(name, copy));
     }
 }

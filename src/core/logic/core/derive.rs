@@ -1,6 +1,6 @@
 //! Derives decisions from the state: plans, operations, this host's records, network configuration and names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -260,8 +260,8 @@ impl Core {
             let mut known = known(&view, machine.seen());
             let failed = machine.take_failed_removals();
             let spared = spared.insert(removal::spared(&view, &machine.seen().volumes, &failed));
-            for (_, app) in &machine.seen().volumes {
-                let Some(known) = known.get_mut(app) else { continue };
+            let owners: BTreeSet<_> = machine.seen().volumes.iter().map(|(_, app)| app).collect();
+            for (app, known) in known.iter_mut().filter(|(app, _)| owners.contains(app)) {
                 known.removal = removal::Order::of(&view, app, spared, now.wall);
             }
             for (app, known) in &mut known {
@@ -290,11 +290,12 @@ impl Core {
         let statuses = machine.statuses(now.wall, &desired);
         if !removed {
             self.write_statuses(statuses, out);
-            self.write_voters(voters, out);
-            self.write_writers(writers, out);
-            if let Some(spared) = spared {
-                self.write_spared(spared, out);
-            }
+            self.update_standbys(out, |report| {
+                (report.voters, report.writers) = (voters, writers);
+                if let Some(spared) = spared {
+                    report.spared = spared;
+                }
+            });
         }
     }
 

@@ -123,8 +123,7 @@ impl Fence {
                 "waiting for contact to more than half of the hosts: one may have taken over its \
                  volume"
             };
-            let stopped = Hold { state: Held::Stopped, timeout: Some(STOP) };
-            item.hold = Some(item.hold.filter(|hold| hold.state.is_stopped()).unwrap_or(stopped));
+            item.keep_stopped(Some(STOP));
             item.kept_out = Some(reason);
             if runs(item) {
                 // It also has to stop if two plans disagree about it.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::logic::host::Desired;
 use crate::logic::operation::Observation;
 use crate::logic::view::ClusterView;
-use crate::model::{ContainerState, Held, Hold, MountSource};
+use crate::model::{ContainerState, MountSource};
 
 /// Which containers have to stay away from a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,8 +60,7 @@ pub(super) fn freeze(
             container.replica == *replica && !is_retried
         });
         if is_frozen && !(ends && has_begun) {
-            let stopped = Hold { state: Held::Stopped, timeout: None };
-            item.hold = Some(item.hold.filter(|hold| hold.state.is_stopped()).unwrap_or(stopped));
+            item.keep_stopped(None);
         }
     }
 }

@@ -3,13 +3,15 @@
 use super::{Core, Effect};
 use crate::logic::host::Desired;
 use crate::logic::view::ClusterView;
-use crate::logic::volumes::handover::{Handover, awaits_takeover, is_involved, outdated, valid};
-use crate::logic::volumes::moves;
-use crate::model::{Fact, Held, Hold, HostStandbys, RecordKey};
+use crate::logic::volumes::handover::{
+    Handover, awaits_takeover, may_be_outdated, outdated, valid,
+};
+use crate::logic::volumes::uses::uses;
+use crate::logic::volumes::{may_mount, moves};
 
 /// Stops replicas that would use a stale copy of a volume.
 pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
-    if !is_involved(view, view.me) {
+    if !may_be_outdated(view, view.me) {
         return;
     }
     for item in desired {
@@ -33,14 +35,26 @@ pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>)
             })
         });
         if reason.is_some() {
-            let stopped = Hold { state: Held::Stopped, timeout: None };
-            item.hold = Some(item.hold.filter(|hold| hold.state.is_stopped()).unwrap_or(stopped));
+            item.keep_stopped(None);
             item.kept_out = reason;
         }
     }
 }
 
 impl Core {
+    /// Returns true if an operation may be about to start a container on a volume. A handover does not stop it.
+    pub fn is_starting_on(&self, volume: &str) -> bool {
+        let view = self.view();
+        let apps = uses(&view).remove(volume).unwrap_or_default().apps;
+        self.machine.all_starting().filter(|(replica, _)| apps.contains(&replica.app)).any(
+            |(replica, _)| {
+                let plan = view.plans.get(&replica.app);
+                let mut assigned = plan.into_iter().flat_map(|plan| plan.of_replica(replica));
+                assigned.next().is_none_or(|one| may_mount(&view, one, volume))
+            },
+        )
+    }
+
     /// Ends takeovers from this host whose volume is in use here again, for example after `down -v` and `up`. Otherwise,
     /// the next move would set the current data aside.
     pub(super) fn close_takeovers(&mut self, out: &mut Vec<Effect>) {
@@ -56,24 +70,17 @@ impl Core {
         });
         let open: Vec<(String, u64)> =
             open.map(|(volume, one)| (volume.clone(), one.number)).collect();
-        if !open.is_empty() {
-            let mut report = own.cloned().unwrap_or_default();
-            report.done.extend(open);
-            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
-        }
+        self.update_standbys(out, |report| report.done.extend(open));
     }
 
     /// Forgets handovers that no longer apply, and all of them if an older version has run since: it moves volumes
     /// without updating them.
     pub(super) fn tidy_handovers(&mut self, out: &mut Vec<Effect>) {
         let follows_older = std::mem::take(&mut self.follows_older_version);
-        let own = self.state.standbys_of(&self.me).filter(|own| !own.handed_over.is_empty());
-        let Some(own) = own else { return };
-        let mut handed_over = valid(&self.view());
-        handed_over.retain(|_, _| !follows_older);
-        if handed_over != own.handed_over {
-            let report = HostStandbys { handed_over, ..own.clone() };
-            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        if self.state.standbys_of(&self.me).is_some_and(|own| !own.handed_over.is_empty()) {
+            let mut valid = valid(&self.view());
+            valid.retain(|_, _| !follows_older);
+            self.update_standbys(out, |report| report.handed_over = valid);
         }
     }
 }

@@ -11,8 +11,9 @@ use crate::logic::addresses::{free_block, resolver_address};
 use crate::logic::health::awaited_ports;
 use crate::logic::host::{Desired, Due, Known, usual_name};
 use crate::logic::names::replica_name;
-use crate::logic::operation::{Continue, Failure, Observation, RunReplica};
+use crate::logic::operation::{Failure, Observation, RunReplica};
 use crate::logic::plan::gang::environment;
+use crate::logic::standby::work::{continues, takeover_here};
 use crate::logic::targets::spec_of;
 use crate::logic::vertical::size_spec;
 use crate::logic::view::ClusterView;
@@ -20,7 +21,7 @@ use crate::logic::volumes::moves;
 use crate::model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
     NetworkBlock, NetworkName, Plan, ReplicaId, SealedRevision, ServiceName, Step, StoreWrite,
-    Takeover, VolumeSpec,
+    VolumeSpec,
 };
 
 /// Returns the replicas assigned to this host in all plans, with their deployments.
@@ -181,8 +182,8 @@ impl Preparing<'_, '_> {
         }
         let replica = &assignment.replica;
         let volumes = self.volumes(revision, replica, &desired.deployment);
-        let continues = self.continues(revision, &volumes)?;
-        let has_continued = |spec: &VolumeSpec| self.takeover(app, &spec.name).is_some();
+        let continues = continues(self.view, revision, volumes.values().map(|spec| &spec.name))?;
+        let has_continued = |spec: &VolumeSpec| takeover_here(self.view, app, &spec.name).is_some();
         let data_from = match volumes.values().any(has_continued) {
             // The move was before.
             true => None,
@@ -246,41 +247,6 @@ impl Preparing<'_, '_> {
             None => spec.clone(),
         };
         wanted.map(|(key, spec)| (key.clone(), fill(spec))).collect()
-    }
-
-    /// Returns the last takeover of a volume, if it brought the volume to this host.
-    fn takeover(&self, app: &AppName, volume: &str) -> Option<&Takeover> {
-        let takeover = self.view.plans.get(app)?.takeovers.get(volume)?;
-        (takeover.host == *self.view.me && !takeover.moved).then_some(takeover)
-    }
-
-    /// Returns the standby copies that have to become the volumes of a replica first.
-    fn continues(
-        &self,
-        revision: &SealedRevision,
-        volumes: &BTreeMap<String, VolumeSpec>,
-    ) -> Result<Vec<Continue>, Failure> {
-        let own = self.view.state.standbys_of(self.view.me);
-        let mut found: Vec<Continue> = Vec::new();
-        for VolumeSpec { name, .. } in volumes.values() {
-            let Some(takeover) = self.takeover(&revision.app, name) else { continue };
-            let number = takeover.number;
-            let is_done =
-                own.and_then(|own| own.done.get(name)).is_some_and(|done| *done >= number);
-            if is_done || found.iter().any(|one| one.volumes.values().any(|it| it.name == *name)) {
-                continue;
-            }
-            let copies = own.into_iter().flat_map(|own| &own.copies);
-            let mut copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
-            let (copy, of) = copies
-                .find(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
-                .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
-            let all = revision.volumes.iter().filter(|(_, spec)| of.volumes.contains(&spec.name));
-            let volumes = all.map(|(key, spec)| (key.clone(), spec.clone())).collect();
-            let (copy, at) = (copy.clone(), takeover.at);
-            found.push(Continue { copy, volumes, number, at });
-        }
-        Ok(found)
     }
 
     /// Returns the host from which the volumes of a replica move to this one. The plan says so, whichever revision the

@@ -10,10 +10,7 @@ use crate::logic::shares::{SingleWriter, fencing_left, holder, host_path, writer
 use crate::logic::standby::{groups, writes};
 use crate::logic::targets::spec_of;
 use crate::logic::view::ClusterView;
-use crate::model::{
-    ContainerState, Fact, Generation, Held, Hold, HostStandbys, Liveness, Moment, RecordKey,
-    ReplicaId, RestartPolicy,
-};
+use crate::model::{ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy};
 
 /// Returns what only this replica may write to, unless it has ended for good.
 pub(super) fn writer(
@@ -60,8 +57,7 @@ pub(super) fn hold_writers(
         let runs = states(machine.seen(), item)
             .any(|state| matches!(state, ContainerState::Running | ContainerState::Paused));
         if !runs && holder(view, replica, view.me).is_some() {
-            let stopped = Hold { state: Held::Stopped, timeout: None };
-            item.hold = Some(item.hold.filter(|hold| hold.state.is_stopped()).unwrap_or(stopped));
+            item.keep_stopped(None);
             item.kept_out = Some("waiting for its container on another host to stop");
         }
     }
@@ -105,16 +101,6 @@ impl Core {
         Ok(paths.filter(|path| known.contains(path)).collect())
     }
 
-    /// Reports the single writers that this host stops when it is cut off.
-    pub(super) fn write_writers(&mut self, writers: BTreeSet<ReplicaId>, out: &mut Vec<Effect>) {
-        let known = self.state.standbys_of(&self.me);
-        if known.map_or(writers.is_empty(), |known| known.writers == writers) {
-            return;
-        }
-        let report = HostStandbys { writers, ..known.cloned().unwrap_or_default() };
-        self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
-    }
-
     /// Reports silent hosts whose single writers have stopped. This is a record, because an agent that starts later
     /// cannot measure the silence any more.
     pub(super) fn note_lost_hosts(&mut self, now: Moment, out: &mut Vec<Effect>) {
@@ -136,14 +122,11 @@ impl Core {
                 Some(Some(_)) | None => _ = lost.insert(host.clone(), last),
             }
         }
-        let is_new = known.map_or(!lost.is_empty(), |known| *known != lost);
         if let Some(again) = again {
             self.plan_again_at(again);
         }
-        if is_new && !self.state.is_removed(&self.me) {
-            let known = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
-            let report = HostStandbys { lost, ..known };
-            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        if !self.state.is_removed(&self.me) {
+            self.update_standbys(out, |report| report.lost = lost);
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Notes what this host does for standby copies, and what users ask for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Core, Effect};
+use crate::logic::volumes::handover::taken_over_by;
 use crate::model::{Fact, HostId, HostStandbys, Moment, RecordKey, StandbyCopy};
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another one.
@@ -32,11 +33,10 @@ impl Core {
             StandbyNews::Removed(name) => _ = report.copies.remove(&name),
             StandbyNews::TookOver(volumes, number) => {
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
+                let view = self.view();
                 for volume in &volumes {
-                    let mut plans =
-                        self.state.plans().filter(|plan| plan.takeovers.contains_key(volume));
-                    match plans.find_map(|plan| plan.pins.get(volume)).filter(|to| **to != self.me)
-                    {
+                    let mut plans = self.state.plans();
+                    match plans.find_map(|plan| taken_over_by(&view, plan, volume, &self.me)) {
                         Some(to) => _ = report.handed_over.insert(volume.clone(), to.clone()),
                         None => _ = report.handed_over.remove(volume),
                     }
@@ -56,24 +56,19 @@ impl Core {
         self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
     }
 
-    /// Reports whose majority can decide that a copy takes over from this host.
-    pub(super) fn write_voters(&mut self, voters: BTreeSet<HostId>, out: &mut Vec<Effect>) {
-        let known = self.state.standbys_of(&self.me);
-        if known.map_or(voters.is_empty(), |known| known.voters == voters) {
-            return;
+    /// Changes what this host reports about its volumes. Writes no record if that stays the same.
+    pub(super) fn update_standbys(
+        &mut self,
+        out: &mut Vec<Effect>,
+        update: impl FnOnce(&mut HostStandbys),
+    ) {
+        let none = HostStandbys::default();
+        let known = self.state.standbys_of(&self.me).unwrap_or(&none);
+        let mut report = known.clone();
+        update(&mut report);
+        if report != *known {
+            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
         }
-        let report = HostStandbys { voters, ..known.cloned().unwrap_or_default() };
-        self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
-    }
-
-    /// Records the volumes that `down -v` kept.
-    pub(super) fn write_spared(&mut self, spared: BTreeMap<String, u64>, out: &mut Vec<Effect>) {
-        let known = self.state.standbys_of(&self.me);
-        if known.map_or(spared.is_empty(), |known| known.spared == spared) {
-            return;
-        }
-        let report = HostStandbys { spared, ..known.cloned().unwrap_or_default() };
-        self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
     }
 
     pub(super) fn promote(&mut self, volume: String, host: HostId) {

@@ -82,8 +82,13 @@ impl HostMachine {
 
     /// Returns the generations of a replica for which an operation is about to start a container.
     pub fn starting(&self, replica: &ReplicaId) -> impl Iterator<Item = Generation> {
-        self.busy.values().filter_map(move |busy| match &busy.target {
-            Target::Replica(own, generation) if busy.starts && own == replica => Some(*generation),
+        self.all_starting().filter(move |(own, _)| *own == replica).map(|(_, one)| one)
+    }
+
+    /// Returns the same for all replicas.
+    pub(in crate::logic) fn all_starting(&self) -> impl Iterator<Item = (&ReplicaId, Generation)> {
+        self.busy.values().filter_map(|busy| match &busy.target {
+            Target::Replica(replica, generation) if busy.starts => Some((replica, *generation)),
             _ => None,
         })
     }

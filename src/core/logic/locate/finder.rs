@@ -92,17 +92,17 @@ impl<'a> Finder<'a> {
         // The user specified unreachable hosts, so assume that the data is there.
         let is_vouched_for = data.begins == Begins::Before
             && !allowed.iter().any(|host| self.question.found.contains_key(host));
-        let (hosts, is_decided) = match self.right_copy(data, &copies) {
-            Right::Equal(hosts) => (hosts, true),
-            Right::Open(hosts) => (hosts, false),
-            Right::None if self.question.found.is_empty() => return Ok(None),
-            Right::None if data.begins == Begins::Before && !is_path => {
+        let (hosts, is_decided) = match self.current_copy(data, &copies) {
+            Current::Equal(hosts) => (hosts, true),
+            Current::Open(hosts) => (hosts, false),
+            Current::None if self.question.found.is_empty() => return Ok(None),
+            Current::None if data.begins == Begins::Before && !is_path => {
                 if is_vouched_for {
                     return Ok(Some(allowed.clone()));
                 }
                 return Err(Unplaced::Missing { services, name, silent: self.silent() });
             }
-            Right::None => return Ok(None),
+            Current::None => return Ok(None),
         };
         let mut fit: Hosts = hosts.intersection(allowed).cloned().collect();
         if fit.is_empty() {
@@ -129,7 +129,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns the copy to use, ignoring constraints.
-    pub(super) fn right_copy(&self, data: &LocalData, copies: &Copies<'_>) -> Right {
+    pub(super) fn current_copy(&self, data: &LocalData, copies: &Copies<'_>) -> Current {
         let Question { view, here, found, .. } = self.question;
         let hosts = |hosts: &mut dyn Iterator<Item = &HostId>| hosts.cloned().collect::<Hosts>();
         // All hosts that mount the file server have the copy that was last used.
@@ -140,7 +140,7 @@ impl<'a> Finder<'a> {
             // A host with an older version cannot report that it has the data.
             let known = last.into_iter().chain(here);
             let alive = known.filter(|host| view.liveness(host) == Liveness::Alive);
-            return Right::Equal(hosts(&mut copies.keys().copied().chain(alive)));
+            return Current::Equal(hosts(&mut copies.keys().copied().chain(alive)));
         }
         let filled: Copies<'_> =
             copies.iter().filter(|(_, copy)| !copy.empty).map(|(a, b)| (*a, *b)).collect();
@@ -153,31 +153,31 @@ impl<'a> Finder<'a> {
         let used = last.and_then(|last| copies.get(last).copied());
         let travels = self.travels(data) && !used.is_some_and(|copy| self.has_changed(copy));
         if let Some(here) = here.filter(|_| travels || !self.is_written(data)) {
-            return Right::Equal(hosts(
+            return Current::Equal(hosts(
                 &mut filled.keys().copied().filter(|host| same(here, host)),
             ));
         }
         if let Some(last) = last.filter(|last| !found.contains_key(*last)) {
-            return Right::Equal([last.clone()].into());
+            return Current::Equal([last.clone()].into());
         }
         let last = last.filter(|last| filled.contains_key(*last));
         let is_made_there = data.begins == Begins::Before && last.is_none();
         if let Some(here) = typed_on.filter(|here| is_made_there && !found.contains_key(*here)) {
-            return Right::Equal([here.clone()].into());
+            return Current::Equal([here.clone()].into());
         }
         let Some(first) = filled.keys().next() else {
             let must_exist = data.begins == Begins::Before && data.path.is_none();
             return match must_exist && !copies.is_empty() {
-                true => Right::Equal(hosts(&mut copies.keys().copied())),
-                false => Right::None,
+                true => Current::Equal(hosts(&mut copies.keys().copied())),
+                false => Current::None,
             };
         };
         if filled.keys().all(|host| same(first, host)) {
-            return Right::Equal(hosts(&mut filled.keys().copied()));
+            return Current::Equal(hosts(&mut filled.keys().copied()));
         }
         match last.filter(|last| here.is_none_or(|here| same(here, last))) {
-            Some(last) => Right::Equal([last.clone()].into()),
-            None => Right::Open(hosts(&mut filled.keys().copied())),
+            Some(last) => Current::Equal([last.clone()].into()),
+            None => Current::Open(hosts(&mut filled.keys().copied())),
         }
     }
 
@@ -300,7 +300,7 @@ impl<'a> Finder<'a> {
 pub(super) type Copies<'a> = BTreeMap<&'a HostId, &'a DataCopy>;
 
 /// The copy to use.
-pub(super) enum Right {
+pub(super) enum Current {
     /// There is no copy.
     None,
     /// Any of these hosts, as their copies are equal.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::finder::{Finder, Hosts, Right};
+use super::finder::{Current, Finder, Hosts};
 use super::key;
 use crate::logic::shares::host_path;
 use crate::model::{HostId, Intent, LocalData, SealedRevision};
@@ -29,9 +29,9 @@ impl<'a> Finder<'a> {
                     .collect(),
             )
         };
-        let mut chosen: Hosts = match self.right_copy(data, &copies) {
-            Right::Equal(hosts) | Right::Open(hosts) => &hosts & &allowed,
-            Right::None => Hosts::new(),
+        let mut chosen: Hosts = match self.current_copy(data, &copies) {
+            Current::Equal(hosts) | Current::Open(hosts) => &hosts & &allowed,
+            Current::None => Hosts::new(),
         };
         if chosen.is_empty() {
             chosen = copies.keys().copied().filter(|one| allowed.contains(*one)).cloned().collect();

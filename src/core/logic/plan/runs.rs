@@ -270,7 +270,9 @@ impl<'a> Planner<'a> {
     fn advance_run(&mut self, replica: &ReplicaId, run: &mut Run, before: Option<u32>) {
         let prior = self.prior(replica);
         if run.state.is_over() {
-            let kept = prior.filter(|prior| self.view.hosts.contains_key(&prior.host));
+            let kept = prior.filter(|prior| {
+                self.view.hosts.contains_key(&prior.host) && !self.holds_old_copy(prior, run)
+            });
             if let Some(kept) = kept {
                 self.keep_run(ended(kept, run));
             }
@@ -296,6 +298,15 @@ impl<'a> Planner<'a> {
             Some(prior) => self.watch_run(prior, run),
             None => self.place_run(replica, run),
         }
+    }
+
+    /// Returns true if a volume of a run has moved away. Docker could not replace or remove the old copy while the run's
+    /// container exists.
+    fn holds_old_copy(&self, assignment: &Assignment, run: &Run) -> bool {
+        let own = self.view.state.revision(self.app, &assignment.revision);
+        let data = own.and_then(|own| Some(own.local_data(&*run_of(own, run)?)));
+        let mut hosts = data.iter().flatten().filter_map(|data| self.pins.get(&data.name));
+        hosts.any(|host| *host != assignment.host)
     }
 
     fn is_among_others(&self) -> bool {
@@ -342,8 +353,18 @@ impl<'a> Planner<'a> {
         };
         let policy = deployment.update;
         let target = Target { deployment, revision, spec_hash: &prior.spec_hash, policy };
-        let data = self.pins_of(&target).into_iter().next();
-        match data {
+        let data = self.pins_of(&target);
+        let volumes = self.view.hosts.get(&prior.host).map(|host| &host.facts.volumes);
+        let is_stranded = |(name, host): &(String, HostId)| {
+            // The move of a volume was cancelled before the run could start. It would get an empty one.
+            *host != prior.host
+                && self.view.volume_host(name).is_some()
+                && volumes.is_some_and(|volumes| !volumes.contains(name))
+        };
+        if data.iter().any(is_stranded) {
+            return self.place_run(&prior.replica, run);
+        }
+        match data.into_iter().next() {
             Some((data, _)) if self.view.liveness(&prior.host) == Liveness::Dead => {
                 let host = self.view.host_name(&prior.host);
                 let waiting = Waiting::DataOnDeadHost { data, host };

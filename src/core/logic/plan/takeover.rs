@@ -7,7 +7,10 @@ use super::Planner;
 use crate::logic::shares::fencing_left;
 use crate::logic::standby::{Group, groups, successor};
 use crate::logic::targets::Target;
-use crate::logic::volumes::handover::{Handover, is_involved, never_arrived, outdated};
+use crate::logic::volumes::handover::{
+    Handover, is_done, is_only_copy_left, may_be_outdated, never_arrived, outdated,
+};
+use crate::logic::volumes::may_mount;
 use crate::logic::volumes::moves::ordered;
 use crate::model::{Assignment, HostId, Liveness, Takeover};
 
@@ -82,7 +85,7 @@ impl<'a> Planner<'a> {
 
     /// Returns true if a replica is on a host whose data continues elsewhere.
     pub(super) fn is_overtaken(&self, assignment: &Assignment, target: &Target<'_>) -> bool {
-        if self.takeovers.is_empty() && !is_involved(self.view, &assignment.host) {
+        if self.takeovers.is_empty() && !may_be_outdated(self.view, &assignment.host) {
             return false;
         }
         let is_left = |(data, host): &(String, HostId)| {
@@ -90,7 +93,8 @@ impl<'a> Planner<'a> {
             *host != assignment.host && takeover.is_some_and(|one| one.from == assignment.host)
                 || self.moved_to(data, &assignment.host).is_some()
         };
-        self.pins_for(&assignment.replica, target).iter().any(is_left)
+        let pins = self.pins_for(&assignment.replica, target);
+        pins.iter().any(|pin| is_left(pin) && may_mount(self.view, assignment, &pin.0))
     }
 
     /// Returns the host with the current copy of a volume, if a host has handed it over or never got all of it.
@@ -139,10 +143,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor
-    /// can a later one that orders no move: it may come from a host that did not know of the takeover.
+    /// can a later one that orders no move, as it may come from a host that did not know of the takeover, unless the new
+    /// copy has been removed. A move waits until the standby copy has become the volume.
     pub(super) fn may_move(&mut self, data: &str, host: &HostId, is_order: bool) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
-        let stays = !is_order && !takeover.moved && self.pins.get(data) == Some(&takeover.host);
+        let may_leave = is_order && is_done(self.view, data, takeover)
+            || is_only_copy_left(self.view, data, host, takeover);
+        let stays = !may_leave && !takeover.moved && self.pins.get(data) == Some(&takeover.host);
         if stays || self.revision.sequence <= takeover.sequence {
             return false;
         }

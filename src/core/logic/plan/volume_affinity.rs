@@ -15,6 +15,8 @@ use crate::logic::groups::groups;
 use crate::logic::schedule::{self, Part, Refusal, Rejections, Request, place_together};
 use crate::logic::targets::Target;
 use crate::logic::view::HostView;
+use crate::logic::volumes::may_mount;
+use crate::logic::volumes::uses::common_host;
 use crate::model::{
     Assignment, Availability, Begins, Deployment, Filter, HostId, Liveness, LocalData, ReplicaId,
     Replicas, Revision, ServiceName,
@@ -71,7 +73,10 @@ impl Planner<'_> {
         let known = place_of(data, &self.pins, &revision.origin.host);
         let known = known.filter(|host| data.begins != Begins::InMemory || self.keeps_memory(host));
         known.or_else(|| match data.begins {
-            Begins::Anywhere => self.view.volume_host(&data.name).cloned(),
+            Begins::Anywhere => {
+                let existing = self.view.volume_host(&data.name);
+                existing.or_else(|| common_host(self.view, self.app, &data.name)).cloned()
+            }
             Begins::InMemory | Begins::Before => None,
         })
     }
@@ -118,12 +123,16 @@ impl Planner<'_> {
         let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
         let mut before = before.filter(|one| one.generation == stray.generation);
         let placed_by = before.next().map(|one| one.revision.clone());
-        let placement = &target.deployment.placement;
+        // After a rollback, the target is from a revision before the move.
+        let current = self.revision.pod(&stray.replica.service);
+        let placement = &current.as_ref().unwrap_or(&target.deployment).placement;
         let own = self.pins_of_replica(stray.replica.index, target);
         let own = own.iter().filter_map(|(name, _)| placement.replica_data.get(name));
         let mut sources = own.map(|place| &place.from).chain([&placement.data_from]);
         // A move only completes once all replicas have left, so they cannot take turns.
-        let is_ordered = sources.any(|from| from.as_ref() == Some(&stray.host));
+        let data = self.pins_for(&stray.replica, target);
+        let is_ordered = sources.any(|from| from.as_ref() == Some(&stray.host))
+            && data.iter().any(|(name, _)| may_mount(self.view, &stray, name));
         let placed_by = placed_by.filter(|by| is_ordered || by != target.revision.id());
         let Some(placed_by) = placed_by else { return };
         if is_ordered || self.view.is_gone(&stray.host) {

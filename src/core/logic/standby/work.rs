@@ -1,12 +1,15 @@
 //! What this host has to do for standby copies: copy volumes of other hosts, remove copies that are no longer needed,
-//! and put aside volumes from which a copy has taken over.
+//! turn copies into volumes, and put aside volumes from which a copy has taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Group, groups, keepers};
+use crate::logic::operation::{Continue, Failure};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::handover::{handover, is_done};
+use crate::logic::volumes::has_container;
 use crate::model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
     WallSeconds,
@@ -55,6 +58,8 @@ pub struct Work {
     pub orphaned: BTreeSet<String>,
     /// Volumes to put aside.
     pub former: Vec<Former>,
+    /// Copies to turn into the volumes of an app. Omits those that the start of a container takes care of.
+    pub takeovers: Vec<(AppName, Continue)>,
 }
 
 /// Returns what this host has to do.
@@ -70,6 +75,11 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         let Some(revision) = winner else { continue };
         running.extend(revision.volumes.values().map(|spec| (&spec.name, revision)));
         for group in groups(revision) {
+            if group.host(&plan.pins) == Some(view.me) && !has_container(revision, &group.services)
+            {
+                let due = continues(view, revision, group.volumes.keys()).unwrap_or_default();
+                work.takeovers.extend(due.into_iter().map(|one| (revision.app.clone(), one)));
+            }
             let Some(from) = group.host(&plan.pins).filter(|from| *from != view.me) else {
                 continue;
             };
@@ -100,7 +110,10 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 let copies = own.copies.iter().filter(|(_, copy)| copy.volumes.contains(volume));
                 kept.extend(copies.map(|(name, _)| name.clone()));
             }
-            let is_former = takeover.from == *view.me && plan.pins.get(volume) != Some(view.me);
+            // If the new copy has been removed, this one counts again.
+            let is_former = takeover.from == *view.me
+                && plan.pins.get(volume) != Some(view.me)
+                && handover(view, volume, view.me).is_some();
             let spec = revision.volumes.values().find(|spec| spec.name == *volume);
             if let Some(spec) = spec.filter(|_| is_former) {
                 let (number, at) = (takeover.number, takeover.at);
@@ -121,6 +134,47 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
         }
     }
     work
+}
+
+/// Returns the last takeover of a volume, if it brought the volume to this host.
+pub fn takeover_here<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+    volume: &str,
+) -> Option<&'a Takeover> {
+    let takeover = view.plans.get(app)?.takeovers.get(volume)?;
+    (takeover.host == *view.me && !takeover.moved).then_some(takeover)
+}
+
+/// Returns the standby copies that have yet to become these volumes.
+///
+/// # Errors
+///
+/// If this host no longer has one of them.
+pub fn continues<'n>(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    volumes: impl Iterator<Item = &'n String>,
+) -> Result<Vec<Continue>, Failure> {
+    let own = view.state.standbys_of(view.me);
+    let mut found: Vec<Continue> = Vec::new();
+    for name in volumes {
+        let Some(takeover) = takeover_here(view, &revision.app, name) else { continue };
+        let is_found = found.iter().any(|one| one.volumes.values().any(|it| it.name == *name));
+        if is_found || is_done(view, name, takeover) {
+            continue;
+        }
+        let number = takeover.number;
+        let copies = own.into_iter().flat_map(|own| &own.copies);
+        let mut copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
+        let (copy, of) = copies
+            .find(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
+            .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
+        let all = revision.volumes.iter().filter(|(_, spec)| of.volumes.contains(&spec.name));
+        let volumes = all.map(|(key, spec)| (key.clone(), spec.clone())).collect();
+        found.push(Continue { copy: copy.clone(), volumes, number, at: takeover.at });
+    }
+    Ok(found)
 }
 
 /// Returns true if the host with the original of a copy is lost, and no other copy has taken over from it.

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::images;
 use super::own::own_volumes;
 use crate::logic::targets::spec_of;
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::handover::is_in_transit;
 use crate::model::{
     AppName, HostId, Liveness, Plan, Replicas, SealedRevision, Snapshot, VolumeSpec, WallSeconds,
 };
@@ -34,6 +36,8 @@ pub struct Chosen {
     pub volumes: Vec<Restore>,
     /// Volumes without a matching snapshot, by Docker name. They stay as they are.
     pub without: BTreeSet<String>,
+    /// Images that no host has any more, and the snapshot from which this host loads them.
+    pub images: Option<(BTreeSet<String>, Snapshot)>,
 }
 
 /// A volume to restore.
@@ -117,9 +121,11 @@ pub fn choose(
     let all =
         revision.volumes.iter().flat_map(|(key, spec)| places(view, (revision, plan), key, spec));
     let mut all: Vec<Place<'_>> = all.collect();
+    let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
+    let wants_images = !lost.is_empty() && wish.volume.as_ref().is_none_or(|one| *one == archive);
     if let Some(volume) = &wish.volume {
         let is_wanted = |one: &Place<'_>| [one.key, &one.spec.name, &one.name].contains(&volume);
-        if !all.iter().any(is_wanted) {
+        if !wants_images && !all.iter().any(is_wanted) {
             let known: BTreeSet<String> = all.into_iter().map(|one| one.name).collect();
             let known = known.into_iter().collect();
             return Err(NoRestore::NoVolume { app: app(), volume: volume.clone(), known });
@@ -143,7 +149,8 @@ pub fn choose(
         });
         matching.max_by_key(|one| (one.cluster == wish.cluster, one.at)).cloned()
     };
-    let mut chosen = Chosen::default();
+    let images = newest(&archive, wish.host.as_ref()).filter(|_| wants_images);
+    let mut chosen = Chosen { images: images.map(|one| (lost, one)), ..Chosen::default() };
     for Place { key, name: volume, host, is_on_each, .. } in all {
         let host_name = host.as_ref().map(|host| view.host_name(host));
         if is_on_each && wish.host.is_some() && wish.host != host_name {
@@ -161,7 +168,7 @@ pub fn choose(
         }
         chosen.volumes.push(Restore { key: key.clone(), volume, host, snapshot });
     }
-    match chosen.volumes.is_empty() {
+    match chosen.volumes.is_empty() && chosen.images.is_none() {
         true => Err(NoRestore::NoSnapshot { app: app() }),
         false => Ok(chosen),
     }
@@ -184,6 +191,9 @@ pub fn is_moving(
     (revision, plan): (&SealedRevision, &Plan),
     (key, name): (&str, &str),
 ) -> bool {
+    if is_in_transit(view, name) {
+        return true;
+    }
     if is_on_each(revision, key) {
         return false;
     }
@@ -194,13 +204,7 @@ pub fn is_moving(
         .filter(|(_, host)| host.liveness != Liveness::Dead && host.facts.volumes.contains(name));
     let holders: Vec<&HostId> = holders.map(|(host, _)| *host).collect();
     let is_arriving = !holders.is_empty() && !holders.contains(&view.me);
-    let done = view.state.standbys_of(view.me).and_then(|own| own.done.get(name));
-    let takes_over = plan.takeovers.get(name).is_some_and(|takeover| {
-        takeover.host == *view.me
-            && !takeover.moved
-            && done.is_none_or(|done| *done < takeover.number)
-    });
-    is_leaving || is_arriving || takes_over
+    is_leaving || is_arriving
 }
 
 /// Returns true if each host has its own volume under a key.

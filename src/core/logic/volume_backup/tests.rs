@@ -268,6 +268,8 @@ fn a_volume_is_not_restored_during_a_move_or_a_takeover() {
         "number": 1, "host": host(1), "from": host(2), "copied": 0, "at": 0, "sequence": 1
     });
     plan.takeovers.insert("shop_data".to_owned(), serde_json::from_value(takeover).unwrap());
+    plan.number += 1;
+    cluster.planned_by(1, plan.clone());
     assert!(moves(&cluster, &plan), "its copy is about to take over");
     let done = [("shop_data".to_owned(), 1)].into();
     cluster.stands_by(1, &HostStandbys { done, ..HostStandbys::default() });

@@ -5,8 +5,9 @@
 //! about a move without anything being written to the old copy.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 
-use super::moves::{Move, destination, in_progress, incoming};
+use super::moves::{Move, destination, incoming, planned};
 use crate::logic::view::ClusterView;
 use crate::model::{AppName, HostId, Liveness, Plan, Takeover};
 
@@ -28,6 +29,10 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
         if has(view, at, &incoming(volume)) || awaits_takeover(view, volume, at).is_some() {
             return found.or(Some(Handover::Pending(at)));
         }
+        if at == host && found.is_none() {
+            // A move back was cancelled, and the record of the first move is left.
+            return None;
+        }
         found = has(view, at, volume).then_some(Handover::Done(at)).or(found);
         next = recipient(view, volume, at);
     }
@@ -40,9 +45,25 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
 fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
     let mut takeovers = new_takeovers(view, volume, host).filter(|(_, one)| one.from == *host);
-    let planned = takeovers.find_map(|(plan, _)| plan.pins.get(volume).filter(|to| *to != host));
+    let planned = takeovers.find_map(|(plan, _)| taken_over_by(view, plan, volume, host));
     let to = planned.or(recorded).filter(|to| view.hosts.contains_key(to))?;
     awaits_takeover(view, volume, host).is_none().then_some(to)
+}
+
+/// Returns the host that continues with a volume of `host` after the takeover in a plan, unless the volume is back.
+pub fn taken_over_by<'a>(
+    view: &ClusterView<'_>,
+    plan: &'a Plan,
+    volume: &str,
+    host: &HostId,
+) -> Option<&'a HostId> {
+    let pinned = plan.pins.get(volume).filter(|pinned| *pinned != host)?;
+    // The plan may be ahead of a later move, whose source still has the current copy.
+    let first = &plan.takeovers.get(volume)?.host;
+    let report = view.state.standbys_of(first);
+    let is_source = report.is_some_and(|report| report.handed_over.contains_key(volume))
+        || has(view, first, volume);
+    Some(if is_source && first != host { first } else { pinned })
 }
 
 /// Returns the app whose takeover has yet to turn the standby copy of a host into the volume.
@@ -55,6 +76,25 @@ pub fn awaits_takeover<'a>(
     let found = takeovers
         .find(|(plan, one)| one.host == *host && !one.moved && plan.pins.get(volume) == Some(host));
     found.map(|(plan, _)| &plan.app)
+}
+
+/// Returns true if the new host of a volume has carried out a takeover.
+pub fn is_done(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
+    let done = view.state.standbys_of(&takeover.host).and_then(|report| report.done.get(volume));
+    done.is_some_and(|done| *done >= takeover.number)
+}
+
+/// Returns true if a live host has a volume, and the copy that a takeover made elsewhere has been removed since.
+pub fn is_only_copy_left(
+    view: &ClusterView<'_>,
+    volume: &str,
+    host: &HostId,
+    takeover: &Takeover,
+) -> bool {
+    is_done(view, volume, takeover)
+        && !has(view, &takeover.host, volume)
+        && has(view, host, volume)
+        && view.liveness(host) == Liveness::Alive
 }
 
 /// Returns the takeovers of a volume on which a host has not acted.
@@ -71,6 +111,13 @@ fn new_takeovers<'a>(
 
 fn has(view: &ClusterView<'_>, host: &HostId, volume: &str) -> bool {
     view.hosts.get(host).is_some_and(|host| host.facts.volumes.contains(volume))
+}
+
+/// Returns true if a host has all or part of a volume, or a standby copy that is about to become it.
+pub fn has_or_gets(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
+    has(view, host, volume)
+        || has(view, host, &incoming(volume))
+        || awaits_takeover(view, volume, host).is_some()
 }
 
 /// Like [`handover`], but returns `None` if one of these moves is bringing the volume back to the host.
@@ -93,18 +140,38 @@ pub fn never_arrived<'a>(
     host: &HostId,
     moves: impl FnOnce() -> Vec<Move>,
 ) -> Option<&'a HostId> {
-    let is_partial = has(view, host, &incoming(volume)) && !has(view, host, volume);
+    let is_partial = has(view, host, &incoming(volume))
+        && !has(view, host, volume)
+        && awaits_takeover(view, volume, host).is_none();
     let is_stuck =
         is_partial && !moves().iter().any(|one| one.spec.name == volume && one.to == *host);
     is_stuck.then(|| view.volume_host(volume)).flatten()
 }
 
+/// Returns true if this host has handed a volume over, or is about to get it from a move or a standby copy.
+pub fn is_in_transit(view: &ClusterView<'_>, volume: &str) -> bool {
+    handover(view, volume, view.me).is_some()
+        || awaits_takeover(view, volume, view.me).is_some()
+        || is_arriving(view, volume)
+}
+
+fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
+    let is_partial = has(view, view.me, &incoming(volume));
+    let is_due = |from| !has(view, view.me, volume) && has(view, from, volume);
+    let pinning = view.plans.iter().filter(|(_, plan)| plan.pins.get(volume) == Some(view.me));
+    let moves: Vec<Move> = pinning.flat_map(|(app, _)| planned(view, app)).collect();
+    moves.iter().any(|one| one.spec.name == volume && (is_partial || is_due(&one.from)))
+}
+
 /// Returns true if a host may have lost any volume to another one, or is receiving one.
-pub fn is_involved(view: &ClusterView<'_>, host: &HostId) -> bool {
+pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
     let mut volumes = view.hosts.get(host).into_iter().flat_map(|host| &host.facts.volumes);
+    let mut taken_over = view.plans.values().flat_map(|plan| plan.takeovers.keys());
     view.state.standbys_of(host).is_some_and(|report| !report.handed_over.is_empty())
         || volumes.any(|name| destination(name).is_some())
-        || view.plans.values().any(|plan| !plan.takeovers.is_empty())
+        || taken_over.any(|volume| {
+            new_takeovers(view, volume, host).any(|(_, one)| one.from == *host || one.host == *host)
+        })
 }
 
 /// Returns the host that has or gets this host's volume, unless that is `to` and the move is not complete. The copy here
@@ -136,16 +203,11 @@ pub fn cancelled(view: &ClusterView<'_>) -> Vec<String> {
         .flat_map(|(host, report)| report.handed_over.keys().map(move |volume| (host, volume)));
     let waiting = waiting.filter(|(host, volume)| {
         // If the volume was here before, only the host that had it last can be sending it back.
-        let is_source = match handover(view, volume, view.me) {
-            Some(Handover::Done(last) | Handover::Pending(last)) => last == *host,
-            None => true,
-        };
-        is_source
+        let chain = successors(recipient(view, volume, view.me), |at| recipient(view, volume, at));
+        let chain = chain.take(view.hosts.len()).take_while(|at| *at != view.me);
+        chain.filter(|at| has(view, at, volume)).last().is_none_or(|last| last == *host)
             && recipient(view, volume, host) == Some(view.me)
             && has(view, view.me, &incoming(volume))
     });
-    let is_ordered = |volume: &str| {
-        in_progress(view).iter().any(|one| one.spec.name == volume && one.to == *view.me)
-    };
-    waiting.map(|(_, volume)| volume.clone()).filter(|volume| !is_ordered(volume)).collect()
+    waiting.map(|(_, volume)| volume.clone()).filter(|volume| !is_arriving(view, volume)).collect()
 }

@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use super::handover::{Handover, awaits_takeover, handover};
 use crate::logic::locate::{own_data_of, sharing};
 use crate::logic::view::ClusterView;
 use crate::model::{
     AppName, DataCopies, Deployment, HostId, Intent, Liveness, Placement, Reach, ReplicaData,
-    ReplicaId, Replicas, Revision, SealedRevision, ServiceName, VolumeSpec,
+    ReplicaId, Revision, SealedRevision, ServiceName, VolumeSpec,
 };
 
 /// Start of the command of a revision that moves a volume. The volume and the host follow.
@@ -120,6 +121,13 @@ pub fn planned(view: &ClusterView<'_>, app: &AppName) -> Vec<Move> {
     };
     let mut moves = view.state.revision(app, &plan.revision).map(ordered).unwrap_or_default();
     moves.retain(|one| plan.pins.get(&one.spec.name) == Some(&one.to));
+    for Move { spec, from, to, .. } in &mut moves {
+        // An earlier move may have completed just as this one was ordered.
+        match handover(view, &spec.name, from) {
+            Some(Handover::Done(current)) if current != to => from.clone_from(current),
+            Some(_) | None => {}
+        }
+    }
     moves
 }
 
@@ -160,26 +168,18 @@ impl Move {
                 && self.services.contains(service)
                 && self.replica.is_none_or(|index| index == replica.index)
         };
-        // A replica that has ended for good stays in the plan, and keeps its container.
+        // A replica that has ended for good stays in the plan, and one with an earlier revision may not have the volume.
         let there = plan.assignments.iter().chain(&plan.away).filter(|one| one.host == self.from);
-        let (over, active): (Vec<_>, Vec<_>) = there.partition(|one| one.is_over());
+        let (active, others): (Vec<_>, Vec<_>) =
+            there.partition(|one| !one.is_over() && super::may_mount(view, one, &self.spec.name));
         let mut reported = view.statuses_of(&self.from).filter(|status| {
-            !over
+            !others
                 .iter()
                 .any(|one| one.replica == status.replica && one.generation == status.generation)
         });
         view.liveness(&self.from) == Liveness::Alive
             && !active.iter().any(|one| uses(&one.replica))
             && !reported.any(|status| uses(&status.replica))
-    }
-
-    /// Returns true if a container is going to mount the volume. Hosts with an older version only then complete a move.
-    pub fn has_container(&self, revision: &Revision) -> bool {
-        let mut services = self.services.iter().filter_map(|one| revision.deployments.get(one));
-        services.any(|one| {
-            one.replicas != Replicas::Count(0)
-                && one.held.is_none_or(|hold| !hold.state.is_stopped())
-        })
     }
 }
 
@@ -281,9 +281,12 @@ pub fn conflicts(
         let source = moving.iter().find(|other| other.spec.name == volume).map(|other| &other.from);
         let source = source.or_else(|| pins?.get(&volume));
         // The first attempt of a request that is repeated may have succeeded.
-        if let Some(host) = source.filter(|host| **host != one.from && **host != one.to) {
+        let is_repeated =
+            |host: &HostId| *host == one.to && awaits_takeover(view, &volume, host).is_none();
+        if let Some(host) = source.filter(|host| **host != one.from && !is_repeated(host)) {
             conflicts.push(Conflict::Relocated { volume, host: view.host_name(host) });
-        } else if !one.has_container(revision) && !completes(&one.to) {
+        } else if !super::has_container(revision, &one.services) && !completes(&one.to) {
+            // An older version only completes a move before it starts a container.
             conflicts.push(Conflict::Unsupported { volume, host: view.host_name(&one.to) });
         }
     }

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{last_run, mounted, of_other_apps, runs};
+use crate::logic::standby::SUFFIX;
 use crate::logic::view::ClusterView;
-use crate::model::{AppName, Intent, VolumeSpec, WallSeconds};
+use crate::model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
 
 /// A host that learns of a removal later than this sets the volumes aside instead of deleting them.
-const LATE: Duration = Duration::from_secs(60);
+const DELETE_WINDOW: Duration = Duration::from_secs(60);
 
 /// What `down -v` does with the volumes of an app.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -79,12 +80,23 @@ pub fn spared(
             before == Some(removal.sequence)
                 || failed.contains(name)
                 || removal.volumes.contains_key(name)
+                || is_last_copy(view, name, removal)
                 || of_other_apps(view, app).iter().any(|(_, theirs)| theirs.contains(name))
         });
         let sequence = removal.map(|removal| removal.sequence).or(before);
         spared.extend(sequence.map(|sequence| (name.clone(), sequence)));
     }
     spared
+}
+
+/// Returns true for the standby copy of a volume that a removal keeps, if the host with that volume may be lost.
+fn is_last_copy(view: &ClusterView<'_>, name: &str, removal: &Revision) -> bool {
+    let own = view.state.standbys_of(view.me);
+    let copy = name.strip_suffix(SUFFIX).and_then(|name| own?.copies.get(name));
+    copy.is_some_and(|copy| {
+        view.liveness(&copy.from) != Liveness::Alive
+            && copy.volumes.iter().any(|volume| removal.volumes.contains_key(volume))
+    })
 }
 
 /// The order to remove the volumes of an app, as it applies to this host.
@@ -109,7 +121,7 @@ impl Order {
         let spared = spared.iter().filter(|(_, sequence)| **sequence == removal.sequence);
         Some(Self {
             spared: spared.map(|(name, _)| name.clone()).collect(),
-            is_late: now.0.saturating_sub(removal.origin.at.0) > LATE.as_secs(),
+            is_late: now.0.saturating_sub(removal.origin.at.0) > DELETE_WINDOW.as_secs(),
         })
     }
 }

@@ -155,7 +155,7 @@ fn the_volume_of_a_stopped_service_is_released_once_its_old_host_has_no_containe
     cluster.change(1, |facts| facts.volumes = names(&["shop_data.incoming"]));
     let found = cluster.look(moves::in_progress);
     let [one] = found.as_slice() else { panic!("{found:?}") };
-    assert!(!one.has_container(&moved));
+    assert!(!super::has_container(&moved, &one.services));
     assert!(!cluster.look(|view| one.is_released(view)));
     cluster.settle();
     assert!(cluster.look(|view| one.is_released(view)));
@@ -226,4 +226,20 @@ fn a_move_in_progress_only_admits_its_cancellation() {
     assert_eq!(refused(&cluster, placed(2, Some(1), 3)), "", "to a third host");
     cluster.kill(2);
     assert_eq!(refused(&cluster, shop(2, &["data"])), "");
+}
+
+#[test]
+fn apps_that_share_a_new_volume_choose_the_same_host() {
+    let mut cluster = Cluster::new(5);
+    cluster.submit(shop(1, &["data"]));
+    let choice = |cluster: &Cluster, app: &str| {
+        cluster.look(|view| super::uses::common_host(view, &app.into(), DATA).cloned())
+    };
+    assert_eq!(choice(&cluster, "shop"), None, "alone, it goes where there is room");
+    cluster.submit(blog(1));
+    let common = choice(&cluster, "blog").unwrap();
+    assert_eq!(cluster.settle().pins[DATA], common);
+    let index = (1..=5).find(|index| host(*index) == common).unwrap();
+    cluster.change(index, |facts| facts.disk_full = true);
+    assert_eq!(choice(&cluster, "blog"), Some(common), "the first plan decides");
 }

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::moves;
+use super::handover::{Handover, handover};
+use super::moves::{self, Move};
+use crate::logic::coordinator::weight;
+use crate::logic::schedule::unfit;
 use crate::logic::view::ClusterView;
-use crate::model::{AppName, Begins, HostId, Intent, Liveness, Plan};
+use crate::model::{AppName, Begins, HostId, Intent, Liveness, Plan, Replicas};
 
 /// How apps use a volume.
 #[derive(Debug, Clone, Default)]
@@ -23,11 +26,6 @@ pub struct Use {
 pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
     let state = view.state;
     let moving = moves::in_progress(view);
-    // During a move, the previous host still has the only complete copy.
-    let has = |host: &&HostId, name: &str| {
-        view.hosts.get(*host).is_some_and(|host| host.facts.volumes.contains(name))
-            && moving.iter().all(|one| one.spec.name != name)
-    };
     let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
     let mut needed: BTreeMap<String, Use> = BTreeMap::new();
     for one in &moving {
@@ -39,26 +37,45 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
         let winner = state.winner(app).filter(|winner| winner.intent == Intent::Run);
         let Some(winner) = winner else { continue };
         for key in winner.volumes.keys() {
-            let current = winner.volume_names(key, 0, here);
+            let wanted = winner.volume_names(key, 0, here);
             // Each replica with a volume of its own has an entry there, so none had a higher number.
             let most = pins.map_or(0, |pins| u32::try_from(pins.len()).unwrap_or(u32::MAX));
             for name in winner.volume_names(key, most, here) {
                 let pinned = pins.and_then(|pins| pins.get(&name));
-                let (is_current, is_known) = (current.contains(&name), pinned.is_some());
+                let (is_current, is_known) = (wanted.contains(&name), pinned.is_some());
                 if !is_current && !is_known {
                     continue;
                 }
-                let pinned = pinned.filter(|host| has(host, &name)).cloned();
+                let current = current_host(view, &name, pinned, &moving).cloned();
                 let Use { apps, host, is_spare, is_at_risk } = needed.entry(name).or_default();
                 *is_at_risk |=
-                    pinned.as_ref().is_some_and(|one| view.liveness(one) != Liveness::Alive);
+                    current.as_ref().is_some_and(|one| view.liveness(one) != Liveness::Alive);
                 apps.extend(is_current.then(|| app.clone()));
                 *is_spare |= !is_current;
-                *host = host.take().or(pinned);
+                *host = host.take().or(current);
             }
         }
     }
     needed
+}
+
+/// Returns the host with the current copy of a volume, if that is known.
+fn current_host<'a>(
+    view: &ClusterView<'a>,
+    name: &str,
+    pinned: Option<&'a HostId>,
+    moving: &'a [Move],
+) -> Option<&'a HostId> {
+    let has =
+        |host: &&HostId| view.hosts.get(*host).is_some_and(|it| it.facts.volumes.contains(name));
+    match moving.iter().find(|one| one.spec.name == name) {
+        // Until the move ends, the previous host has the only complete copy.
+        Some(one) => Some(&one.from).filter(|from| has(from) && one.to != *view.me),
+        None => pinned.filter(has).or_else(|| match handover(view, name, view.me)? {
+            Handover::Done(host) => Some(host),
+            Handover::Pending(_) => None,
+        }),
+    }
 }
 
 /// Returns the volumes of an app whose current copy is on a host.
@@ -89,4 +106,28 @@ pub fn other_user<'a>(
         view.state.winner(&other.app) == Some(*other) && !theirs.is_disjoint(volumes)
     });
     found.map(|(other, _)| &other.app)
+}
+
+/// Returns the host for a volume that does not exist yet, if several running apps mount it. Each app has its own
+/// coordinator, and all of them have to choose the same.
+pub fn common_host<'a>(view: &ClusterView<'a>, app: &AppName, volume: &str) -> Option<&'a HostId> {
+    let running = view.state.apps().filter_map(|one| view.state.winner(one));
+    let running = running.filter(|revision| revision.intent == Intent::Run);
+    let mut users = Vec::new();
+    for revision in running.filter(|one| one.volumes.values().any(|spec| spec.name == volume)) {
+        let all = revision.all_deployments().map(|(_, one)| one);
+        let all = all.filter(|one| one.replicas != Replicas::Global);
+        let mounting =
+            all.filter(|one| revision.local_data(one).iter().any(|it| it.name == volume));
+        users.extend(mounting.map(|one| (&revision.app, one)));
+    }
+    users.iter().find(|(other, _)| *other != app)?;
+    let pinned = users.iter().filter_map(|(other, _)| view.plans.get(*other)?.pins.get(volume));
+    let mut pinned = pinned.filter_map(|host| view.hosts.get_key_value(host));
+    let fit = view.hosts.iter().filter(|(host, found)| {
+        found.liveness == Liveness::Alive
+            && users.iter().all(|(_, one)| unfit(one, host, found).is_none())
+    });
+    let best = || fit.max_by_key(|(host, found)| (!found.facts.disk_full, weight(volume, host)));
+    pinned.next().or_else(best).map(|(host, _)| *host)
 }

@@ -85,6 +85,9 @@ fn a_later_revision_can_move_the_volume_again() {
     let db = moved.deployments.values_mut().next().unwrap();
     (db.placement.data_host, db.placement.data_from) = (Some(host(2)), Some(host(1)));
     cluster.submit(moved);
+    assert_eq!(cluster.settle().pins["shop_data"], host(1), "the copy is not the volume yet");
+    let done = [("shop_data".to_owned(), 1)].into();
+    cluster.stands_by(1, &HostStandbys { done, ..HostStandbys::default() });
     let plan = cluster.settle();
     assert_eq!(plan.assignments[0].host, host(2));
     assert!(plan.takeovers["shop_data"].moved);

@@ -1,0 +1,108 @@
+//! Backs up images that no registry has, and loads them again. A snapshot has one `docker save` archive for each.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use futures_util::StreamExt;
+use tokio::fs::File;
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::ReaderStream;
+
+use super::restic::{Restic, Saved};
+use super::temporary::Temporary;
+use crate::agent::cluster::Cluster;
+use crate::docker::Engine;
+use crate::logic::volume_backup::images::Images;
+use crate::model::{PullPolicy, Snapshot, WallSeconds};
+
+/// Name of the temporary volume with the archives, without its suffix.
+const ARCHIVES: &str = "muster-images";
+/// Bytes to read from an archive at a time.
+const CHUNK: usize = 256 << 10;
+
+impl<E: Engine> Cluster<E> {
+    /// Backs up the images of an app. The caller holds [`Cluster::backing_up`].
+    pub(super) async fn back_up_images(
+        &self,
+        restic: &Restic<'_, E>,
+        images: &Images,
+    ) -> Result<(WallSeconds, Saved), String> {
+        let _turn = self.mover.turn(ARCHIVES).map_err(|failure| failure.reason)?;
+        let (now, archives) =
+            (self.core.now().wall, Temporary::create(&*self.engine, ARCHIVES).await?);
+        let save = async {
+            for image in &images.references {
+                self.tell_backup(Some(format!("exporting image `{image}`"))).await;
+                let exported = self.export(image, &archives.folder).await;
+                exported.map_err(|reason| format!("cannot export image `{image}`: {reason}"))?;
+            }
+            let saved = restic.back_up(&images.source, &archives.name, Some(now)).await;
+            saved.map_err(|error| error.to_string())
+        };
+        let saved = save.await;
+        archives.remove(&*self.engine).await;
+        Ok((now, saved?))
+    }
+
+    async fn export(&self, image: &str, folder: &Path) -> Result<(), String> {
+        let failed = |error: io::Error| error.to_string();
+        self.fetch_image(image, PullPolicy::Never).await?;
+        let mut file = File::create(archive(folder, image)).await.map_err(failed)?;
+        let mut chunks = self.engine.save_image(image);
+        while let Some(chunk) = chunks.next().await {
+            file.write_all(&chunk.map_err(|error| error.sentence())?).await.map_err(failed)?;
+        }
+        file.flush().await.map_err(failed)
+    }
+
+    /// Loads some of the images of a snapshot. Other hosts copy them from this one.
+    pub(super) async fn restore_images(
+        &self,
+        restic: &Restic<'_, E>,
+        snapshot: &Snapshot,
+        references: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        let _backup = self.backing_up.acquire().await.map_err(|error| error.to_string())?;
+        let _turn = self.mover.turn(ARCHIVES).map_err(|failure| failure.reason)?;
+        let archives = Temporary::create(&*self.engine, ARCHIVES).await?;
+        let load = async {
+            let restored = restic.restore(snapshot, &archives.name, false).await;
+            restored.map_err(|error| error.to_string())?;
+            // Loads all that it can: the others may be for another platform.
+            let mut result = Ok(());
+            for image in references {
+                let loaded = self.import(image, &archives.folder).await;
+                let failed = |reason| format!("cannot load image `{image}`: {reason}");
+                result = result.and(loaded.map_err(failed));
+            }
+            result
+        };
+        let result = load.await;
+        archives.remove(&*self.engine).await;
+        self.tell_backup(None).await;
+        self.observer.refresh().await;
+        result
+    }
+
+    async fn import(&self, image: &str, folder: &Path) -> Result<(), String> {
+        let file = File::open(archive(folder, image)).await.map_err(|error| {
+            match error.kind() {
+            io::ErrorKind::NotFound => {
+                "it is not in this backup; choose another with `--at`, or build it with `muster up`"
+                    .to_owned()
+            }
+            _ => error.to_string(),
+        }
+        })?;
+        // After a read error, the engine refuses the truncated archive.
+        let chunks = ReaderStream::with_capacity(file, CHUNK).filter_map(async |chunk| chunk.ok());
+        self.engine.load_image(Box::pin(chunks)).await.map_err(|error| error.sentence())?;
+        let found = self.engine.image(image).await.map_err(|error| error.sentence())?;
+        found.map(drop).ok_or_else(|| "its archive is incomplete".to_owned())
+    }
+}
+
+fn archive(folder: &Path, image: &str) -> PathBuf {
+    folder.join(format!("{}.tar", image.replace('/', "+")))
+}

@@ -1,0 +1,132 @@
+//! Backups and restores of the volume. A backup takes no time. A restore goes on beside later steps, and ends with its
+//! agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster::docker::CreateVolume;
+use muster::logic::core::{Event, Freeze};
+use muster::logic::volume_backup::restore::{Wish, choose, is_moving, spec_here};
+use muster::logic::volume_backup::work;
+use muster::model::{Moment, Snapshot};
+
+use super::contents::Writes;
+use super::{App, Model, VOLUME};
+use crate::apps::shop_name;
+
+/// Time for the download of a snapshot.
+const DOWNLOAD: Duration = Duration::from_secs(2);
+/// Time for a command to be planned and known everywhere.
+const GOSSIP: Duration = Duration::from_secs(1);
+
+/// The repository, and the restore that is running.
+#[derive(Default)]
+pub(super) struct Backups {
+    last: Option<(Snapshot, Writes)>,
+    restore: Option<Restore>,
+}
+
+struct Restore {
+    host: usize,
+    /// The run of the agent that does it.
+    life: u64,
+    downloaded: Moment,
+    is_frozen: bool,
+    writes: Writes,
+}
+
+impl Model {
+    /// Runs `backup run`. If it succeeds without a fault, a snapshot has to have the last write.
+    pub(super) fn back_up(&mut self, at: usize) -> Option<()> {
+        self.pass(GOSSIP);
+        self.world.can_ask(at, at).then_some(())?;
+        let (hosts, mut has_failed, mut is_complete) = (self.responding(at), false, false);
+        for host in hosts.iter().copied() {
+            let groups = work(&self.core(host).view(), &BTreeSet::new()).groups;
+            let mut sources = groups.iter().flat_map(|group| &group.volumes);
+            let Some(source) = sources.find(|source| source.name == VOLUME) else { continue };
+            has_failed |= source.in_transit;
+            if !source.in_transit && self.world.has_volume(host, VOLUME) {
+                let writes = self.world.contents.of(host, VOLUME);
+                is_complete |= self.confirmed.last().is_none_or(|last| writes.contains(last));
+                self.backups.last = Some((self.snapshot(host), writes));
+            }
+        }
+        let is_due = !has_failed
+            && self.is_whole()
+            && hosts.iter().copied().eq(self.members())
+            && self.settled_since + GOSSIP * 15 < self.world.now
+            && self.mounting(at, App::Shop).is_some()
+            && !self.confirmed.is_empty();
+        assert!(is_complete || !is_due, "a backup has succeeded without the last write");
+        is_complete.then_some(())
+    }
+
+    fn snapshot(&self, host: usize) -> Snapshot {
+        Snapshot {
+            id: self.n_writes.to_string(),
+            at: self.world.wall(host),
+            host: self.world.hosts[host].name.clone(),
+            volume: VOLUME.to_owned(),
+            apps: [shop_name()].into(),
+            size: None,
+            path: String::new(),
+            cluster: String::new(),
+        }
+    }
+
+    /// Begins to restore the last snapshot.
+    pub(super) fn restore(&mut self, at: usize) -> Option<()> {
+        let (snapshot, writes) =
+            self.backups.last.clone().filter(|_| self.backups.restore.is_none())?;
+        let (revision, view) = (self.mounting(at, App::Shop)?, self.core(at).view());
+        let app = (&revision, *view.plans.get(&revision.app)?);
+        let chosen = choose(&view, app, &Wish::default(), &[snapshot]).ok()?.volumes.pop()?;
+        let host = self.world.index[&chosen.host];
+        let volume = self.world.can_ask(at, host).then(|| self.restorable(host))??;
+        self.world.hosts[host].engine.ensure_volume(&volume).ok()?;
+        self.world.look(host);
+        let (life, downloaded) = (self.world.hosts[host].life, self.world.now + DOWNLOAD);
+        self.backups.restore = Some(Restore { host, life, downloaded, is_frozen: false, writes });
+        Some(())
+    }
+
+    /// Returns the volume if it is on this host and stays there.
+    fn restorable(&self, host: usize) -> Option<CreateVolume> {
+        let (revision, view) = (self.running(host, App::Shop)?, self.core(host).view());
+        let (app, volume) = ((&revision, *view.plans.get(&revision.app)?), ("data", VOLUME));
+        let spec = spec_here(&view, app, volume).filter(|_| !is_moving(&view, app, volume))?;
+        Some(CreateVolume { app: revision.app.to_string(), key: "data".to_owned(), spec })
+    }
+
+    /// Does the next step of the restore, if there is one.
+    pub(super) fn continue_restore(&mut self) {
+        let Some(mut restore) = self.backups.restore.take() else { return };
+        let (host, machine) = (restore.host, &self.world.hosts[restore.host]);
+        if machine.core.is_none() || machine.life != restore.life {
+            return;
+        }
+        let is_used = machine.engine.volume_users(VOLUME).is_ok_and(|users| !users.is_empty());
+        if self.world.now < restore.downloaded.max(machine.paused_until)
+            || restore.is_frozen && is_used
+        {
+            self.backups.restore = Some(restore);
+            return;
+        }
+        let mut frozen = BTreeMap::new();
+        let may_go_on = self.restorable(host).is_some() && self.world.has_volume(host, VOLUME);
+        if may_go_on && !restore.is_frozen {
+            frozen.insert(VOLUME.to_owned(), Freeze::Everyone);
+            self.backups.restore = Some(Restore { is_frozen: true, ..restore });
+        } else if may_go_on && !machine.is_disk_full {
+            // One more write shows whether services get the restored data.
+            self.n_writes += 1;
+            restore.writes.insert(self.n_writes);
+            self.confirmed.clone_from(&restore.writes);
+            let contents = &mut self.world.contents;
+            let replaced = contents.volumes.insert((host, VOLUME.to_owned()), restore.writes);
+            contents.aside.extend(replaced.map(|writes| (host, writes)));
+        }
+        self.world.event(host, Event::Frozen(frozen));
+    }
+}
