@@ -9,6 +9,7 @@ use super::errors::{CliError, Outcome};
 use super::lifecycle::{self, Change, existing};
 use super::{Context, args, project, show, volume};
 use crate::api::{ClusterVolumes, SubmitRequest, VolumeView};
+use crate::logic::standby;
 use crate::model::{AppName, Held, Intent, Revision};
 
 /// Remove an app with its containers and networks
@@ -139,11 +140,16 @@ async fn await_deletion(
         });
         ours.map(|(host, view)| (host.clone(), view.clone())).collect()
     };
-    let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| view.needed().is_some());
+    let stays = |view: &VolumeView| {
+        let original = view.volume.name.strip_suffix(standby::SUFFIX);
+        let original = original.filter(|name| kept.contains_key(*name));
+        view.needed().or(original.map(|name| format!("it may be the last copy of `{name}`")))
+    };
+    let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| stays(view).is_some());
     let all = volume::poll(&client, deadline, is_done).await?;
     for (host, view) in left(&all) {
         let name = &view.volume.name;
-        let Some(reason) = view.needed() else {
+        let Some(reason) = stays(&view) else {
             return Err(CliError::user(format!("volume `{name}` is still on host `{host}`"))
                 .hint(format!("remove it with `muster volume rm {name}`")));
         };
