@@ -1,4 +1,4 @@
-//! Backs up images that no registry has, and loads them again. A snapshot has one `docker save` archive for each.
+//! Backs up and restores local-only images. A snapshot contains one `docker save` archive per image.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -56,7 +56,7 @@ impl<E: Engine> Cluster<E> {
         file.flush().await.map_err(failed)
     }
 
-    /// Loads some of the images of a snapshot. Other hosts copy them from this one.
+    /// Loads the given images from a snapshot. Other hosts then fetch them from this host.
     pub(super) async fn restore_images(
         &self,
         restic: &Restic<'_, E>,
@@ -69,7 +69,7 @@ impl<E: Engine> Cluster<E> {
         let load = async {
             let restored = restic.restore(snapshot, &archives.name, false).await;
             restored.map_err(|error| error.to_string())?;
-            // Loads all that it can: the others may be for another platform.
+            // Keep going after a failure: a missing image may belong to another platform.
             let mut result = Ok(());
             for image in references {
                 let loaded = self.import(image, &archives.folder).await;
@@ -95,7 +95,7 @@ impl<E: Engine> Cluster<E> {
             _ => error.to_string(),
         }
         })?;
-        // After a read error, the engine refuses the truncated archive.
+        // A read error truncates the stream, which makes the load fail.
         let chunks = ReaderStream::with_capacity(file, CHUNK).filter_map(async |chunk| chunk.ok());
         self.engine.load_image(Box::pin(chunks)).await.map_err(|error| error.sentence())?;
         let found = self.engine.image(image).await.map_err(|error| error.sentence())?;

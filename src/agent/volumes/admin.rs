@@ -263,7 +263,7 @@ fn all_uses(core: &Core) -> BTreeMap<String, Use> {
     all
 }
 
-/// Returns the volumes that this host has handed over, each with the host that has the current copy.
+/// Maps each volume that this host has handed over to the host that holds it now.
 fn superseded(core: &Core) -> BTreeMap<String, HostId> {
     let (view, own) = (core.view(), core.state().standbys_of(core.me()));
     let names = own.into_iter().flat_map(|own| own.handed_over.keys());

@@ -1,6 +1,6 @@
 //! Decides which volumes of this host are backed up, which of them together, and whether services stop for it.
-//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`] adds
-//! built images. Copies nothing.
+//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`] selects
+//! the built images to include. Copies nothing.
 
 pub mod images;
 mod own;

@@ -119,7 +119,7 @@ impl Model {
             frozen.insert(VOLUME.to_owned(), Freeze::Everyone);
             self.backups.restore = Some(Restore { is_frozen: true, ..restore });
         } else if may_go_on && !machine.is_disk_full {
-            // One more write shows whether services get the restored data.
+            // A marker write shows whether services see the restored data.
             self.n_writes += 1;
             restore.writes.insert(self.n_writes);
             self.confirmed.clone_from(&restore.writes);

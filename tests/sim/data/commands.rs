@@ -188,7 +188,7 @@ impl Model {
     pub(super) fn down(&mut self, at: usize, app: App, intent: Intent) -> Option<()> {
         let had_volume = last_run(&self.core(at).view(), &app.name()).is_some_and(has_volume);
         let admitted = self.submit(at, Revision { app: app.name(), ..removed(intent) }, "down")?;
-        // Hosts stop its containers without a grace period, which would be a fault once it is up again.
+        // `down` skips connection draining. If an `up` followed at once, the draining check would fail.
         self.world.run_for(Duration::from_millis(100));
         if intent == Intent::Remove || app == App::Blog {
             return Some(());
@@ -274,7 +274,7 @@ impl Model {
         self.world.event(coordinator, Event::Promoted(VOLUME.to_owned(), host));
         self.pass(CONFIRMATION);
         if self.responding(at).len() * 2 < self.members().count() {
-            // As the manual says, the other hosts have to hear of it before the old one returns.
+            // Documented limit: a majority must learn of the promotion before the old host returns.
             self.world.wires.cut.clear();
             self.members().filter(|host| *host != old).for_each(|host| self.revive(host));
             self.pass(self.hang_left() + Duration::from_secs(10));

@@ -145,7 +145,7 @@ impl World {
     fn take_over(&mut self, host: usize, app: &AppName, one: &Continue) -> Result<(), Failure> {
         let Continue { copy, volumes, number, .. } = one;
         self.flush(host)?;
-        // Other scenarios only pretend to make copies.
+        // Other scenarios report copies without creating their volumes.
         if self.has_volume(host, &standby(copy)) {
             let (key, spec) = volumes.first_key_value().expect("a copy has a volume");
             self.set_aside(host, &spec.name).map_err(|error| failed(&error))?;
@@ -170,7 +170,7 @@ impl World {
         volumes(run).iter().try_for_each(|volume| self.complete_move(host, volume, from))
     }
 
-    /// Tells the core of a host, and fails unless that is on its disk.
+    /// Sends an event to a host's core. Fails if the result cannot be persisted.
     fn note(&mut self, host: usize, news: StandbyNews) -> Result<(), Failure> {
         self.event(host, Event::Standby(Box::new(news)));
         self.flush(host)

@@ -85,7 +85,7 @@ impl HostMachine {
         self.all_starting().filter(move |(own, _)| *own == replica).map(|(_, one)| one)
     }
 
-    /// Returns the same for all replicas.
+    /// Returns all replicas that are being started, with their generations.
     pub(in crate::logic) fn all_starting(&self) -> impl Iterator<Item = (&ReplicaId, Generation)> {
         self.busy.values().filter_map(|busy| match &busy.target {
             Target::Replica(replica, generation) if busy.starts => Some((replica, *generation)),

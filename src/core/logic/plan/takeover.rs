@@ -143,8 +143,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor
-    /// can a later one that orders no move, as it may come from a host that did not know of the takeover, unless the new
-    /// copy has been removed. A move waits until the standby copy has become the volume.
+    /// can a later one that orders no move, since its author may have missed the takeover, unless the promoted copy has
+    /// been deleted. A move waits for the takeover to complete.
     pub(super) fn may_move(&mut self, data: &str, host: &HostId, is_order: bool) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
         let may_leave = is_order && is_done(self.view, data, takeover)

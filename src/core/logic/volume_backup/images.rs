@@ -1,4 +1,4 @@
-//! Backups of images that no registry has. Those of an app are saved together, like one more volume.
+//! Selects the local-only images to back up. An app's images share one snapshot.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +24,8 @@ pub fn snapshot_name(view: &ClusterView<'_>, app: &AppName) -> String {
     format!("{app}/images-{}", platform.trim_start_matches("linux/").replace('/', "-"))
 }
 
-/// Returns what this host has to back up for some apps, or for all if `apps` is empty. Of the hosts with the same platform
-/// that have any image of an app, one saves all of them.
+/// Returns what this host has to back up for some apps, or for all if `apps` is empty. For each app and platform,
+/// one of the hosts that hold its images is elected to back up all of them.
 pub fn to_back_up(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Images> {
     let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
     let peers = || view.hosts.iter().filter(|(_, host)| host.facts.platform == here.facts.platform);

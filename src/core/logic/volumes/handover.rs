@@ -50,7 +50,7 @@ fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<
     awaits_takeover(view, volume, host).is_none().then_some(to)
 }
 
-/// Returns the host that continues with a volume of `host` after the takeover in a plan, unless the volume is back.
+/// Returns the host that took a volume over from `host`, or `None` if it has moved back since.
 pub fn taken_over_by<'a>(
     view: &ClusterView<'_>,
     plan: &'a Plan,

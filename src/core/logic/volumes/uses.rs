@@ -59,7 +59,7 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
     needed
 }
 
-/// Returns the host with the current copy of a volume, if that is known.
+/// Returns the host that holds the current copy of a volume, if known.
 fn current_host<'a>(
     view: &ClusterView<'a>,
     name: &str,
@@ -108,8 +108,8 @@ pub fn other_user<'a>(
     found.map(|(other, _)| &other.app)
 }
 
-/// Returns the host for a volume that does not exist yet, if several running apps mount it. Each app has its own
-/// coordinator, and all of them have to choose the same.
+/// Picks the host for a new volume that several running apps share. The choice is deterministic, because each app has
+/// its own coordinator.
 pub fn common_host<'a>(view: &ClusterView<'a>, app: &AppName, volume: &str) -> Option<&'a HostId> {
     let running = view.state.apps().filter_map(|one| view.state.winner(one));
     let running = running.filter(|revision| revision.intent == Intent::Run);
