@@ -330,10 +330,12 @@ outer_pid() { # HOST PID_IN_HOST
 start_dockerd() { # HOST
   local dir=$STATE/$1
   if recorded_pid "$dir/dockerd.process" >/dev/null; then return; fi
-  # A clean environment: a proxy of the machine's user would be asked for images and time out. Many daemons share
-  # few cores, and with these settings of Go's runtime, they and their children need less CPU time.
+  # Tests run many daemons on few cores, and these Go settings save CPU time. They would skew benchmarks.
+  local tuning=()
+  if [[ $NAME == test-* ]]; then tuning=(GOMAXPROCS=1 GOGC=400); fi
+  # A clean environment: a proxy of the machine's user would be asked for images and time out.
   enter "$1" 'rm -f /run/docker.pid' # Of a dockerd that was killed alone.
-  start_process "$1" dockerd "$dir/dockerd.log" env -i PATH="$PATH" HOME=/root GOMAXPROCS=1 GOGC=400 dockerd
+  start_process "$1" dockerd "$dir/dockerd.log" env -i PATH="$PATH" HOME=/root "${tuning[@]}" dockerd
 }
 
 docker_answers() {
