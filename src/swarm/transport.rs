@@ -34,8 +34,9 @@ use muster_runtime::supervisor::Supervisor;
 
 /// Capacity of the queue to the agent. When it is full, peers have to wait.
 const QUEUE: usize = 1024;
-/// Timeout of a handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+/// Timeout of an incoming handshake. A client considers it complete one round trip earlier, and then waits for as long
+/// as [`endpoint::IDLE`]. On a slow line, a few lost packets take more than half of that.
+const HANDSHAKE: Duration = Duration::from_secs(20);
 /// Number of concurrent handshakes above which clients have to validate their address first.
 const UNVALIDATED_MAX: usize = 32;
 /// Timeout of [`Transport::open`].
