@@ -1,6 +1,10 @@
 //! Limits for a whole load. A limit per file is not enough, because a short file can name a
 //! thousand others.
 
+use super::ports;
+use super::source::Report;
+use super::tree::Node;
+
 /// Maximum size of all files together, in bytes.
 pub(crate) const READ_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum size of all interpolated values together, in bytes.
@@ -14,7 +18,7 @@ pub(crate) const COPIED_NODES_MAX: usize = 400_000;
 /// Maximum size of the texts that aliases, `extends`, `pre_start` and variables without a value copy, in bytes.
 pub(crate) const COPIED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Maximum number of ports of all services, with ranges expanded. Ten bytes can name 65536 ports.
-pub(crate) const PORTS_MAX: usize = 100_000;
+const PORTS_MAX: usize = 100_000;
 /// Maximum size of the key paths whose locations are stored, in bytes.
 pub(crate) const PATH_BYTES_MAX: usize = 32 * 1024 * 1024;
 
@@ -62,6 +66,24 @@ impl Default for Budgets {
             ports: Budget::new(PORTS_MAX),
         }
     }
+}
+
+/// Counts the ports of a document before any range is expanded. Returns false once there are too many.
+pub(crate) fn take_ports(document: &Node, report: &mut Report) -> bool {
+    if report.budgets.ports.is_spent() {
+        return false;
+    }
+    let services = document.get("services").and_then(Node::as_map).into_iter().flatten();
+    let lists = services.filter_map(|(_, service)| service.value.get("ports")?.as_list());
+    for item in lists.flatten() {
+        let n_ports = item.as_text().map_or(1, ports::count);
+        if !report.budgets.ports.take(n_ports) {
+            let message = format!("the services have more than {PORTS_MAX} ports together");
+            drop(report.error(item.at, message).hint("list only the ports that are needed"));
+            return false;
+        }
+    }
+    true
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! With `--no-interpolate`, a value such as `${X}` stays text and matches no list of allowed words.
 //! A short form is then expanded only if it can be parsed in spite of its variables.
 
+use super::budget::take_ports;
 use super::hints;
 use super::nearest::nearest;
 use super::raw;
@@ -22,12 +23,17 @@ pub(crate) fn canonical(
     path: &mut KeyPath,
     report: &mut Report,
 ) {
-    walk(node, shape, path, &mut To { heard: report, unheard: None, raw: false });
+    if take_ports(node, report) {
+        walk(node, shape, path, &mut To { heard: report, unheard: None, raw: false });
+    }
 }
 
 /// Does the same for a tree that is not interpolated. With `any_value`, reports only errors that
 /// leave nothing to show.
 pub(crate) fn canonical_raw(node: &mut Node, any_value: bool, report: &mut Report) {
+    if !take_ports(node, report) {
+        return;
+    }
     let unheard = any_value.then(Report::default);
     let to = &mut To { heard: report, unheard, raw: true };
     walk(node, &super::schema::PROJECT, &mut KeyPath::default(), to);

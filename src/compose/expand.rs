@@ -5,7 +5,6 @@ mod refuse;
 
 use refuse::{distinct, no_fraction, not_text, only_text};
 
-use super::budget::PORTS_MAX;
 use super::hints;
 use super::mounts;
 use super::ports;
@@ -214,15 +213,7 @@ fn all_ports(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
             continue;
         };
         let at = item.at;
-        if report.budgets.ports.is_spent() {
-            // The error was reported where the budget was exceeded.
-            continue;
-        }
         match ports::parse(&short) {
-            Ok(ports) if !report.budgets.ports.take(ports.len()) => {
-                let message = format!("the services have more than {PORTS_MAX} ports together");
-                drop(report.error(at, message).hint("list only the ports that are needed"));
-            }
             Ok(ports) => long.extend(ports.into_iter().map(|port| {
                 let mut pairs = vec![("mode", Node::text("ingress", at))];
                 if !port.host_ip.is_empty() {

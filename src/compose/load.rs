@@ -206,6 +206,10 @@ impl<'o> Loader<'o> {
             drop(warning.hint("remove it"));
         }
         let good = self.report.n_errors() == errors_before;
+        // With too many ports, the document is still in its short form.
+        if self.report.budgets.ports.is_spent() {
+            return false;
+        }
         if !good && !self.raw {
             check_values(document, &mut self.report);
         }

@@ -60,6 +60,13 @@ pub fn parse(text: &str) -> Result<Vec<LongPort>, String> {
     Ok(ports)
 }
 
+/// Returns the number of ports in a short form without expanding it, or 0 if its container port is invalid.
+pub(crate) fn count(text: &str) -> usize {
+    let (_, _, container) = split(text);
+    let ports = container.split_once('/').map_or(container, |(ports, _)| ports);
+    range(ports).map_or(0, |(first, last)| usize::from(last - first) + 1)
+}
+
 /// Splits into address, published port and container port. IPv6 addresses contain colons.
 fn split(text: &str) -> (&str, &str, &str) {
     let Some((rest, container)) = text.rsplit_once(':') else { return ("", "", text) };

@@ -71,6 +71,9 @@ fn ports_are_counted() {
     file_refused(one, "more than 100000 ports together");
     let each = numbered(60, |i| format!("  s{i}: {{image: a, ports: [1-65000]}}\n"));
     file_refused(format!("services:\n{each}"), "more than 100000 ports together");
+    let last =
+        "services: {a: {image: a, ports: [1-50000/udp]}, b: {image: a, ports: [1-50000, 1]}}\n";
+    file_refused(last.to_owned(), "more than 100000 ports together");
 }
 
 #[test]
