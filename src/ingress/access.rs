@@ -1,5 +1,6 @@
 //! The access log: a line of JSON for each completed request.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::Write;
@@ -19,24 +20,24 @@ use crate::table::Site;
 /// Size at which a worker writes its lines to the file. It also does so once a second.
 const FLUSH: usize = 64 << 10;
 
-/// A line of the log.
+/// A line of the log. The ingress writes it with borrowed text.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Access {
+pub struct Access<Text = String> {
     /// Time of the end of the request in milliseconds since 1970.
     pub time: u64,
     /// Address of the client.
     pub client: IpAddr,
     /// The signed-in user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub user: Option<String>,
+    pub user: Option<Text>,
     /// Host name.
-    pub host: String,
+    pub host: Text,
     /// Method.
-    pub method: String,
+    pub method: Text,
     /// Path with the query.
-    pub path: String,
+    pub path: Text,
     /// Version of HTTP, such as `2`.
-    pub protocol: String,
+    pub protocol: Text,
     /// Status of the response.
     pub status: u16,
     /// Size of the response's body in bytes.
@@ -52,10 +53,10 @@ pub struct Access {
     pub replica: Option<u32>,
     /// `Referer` of the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub referer: Option<String>,
+    pub referer: Option<Text>,
     /// `User-Agent` of the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub agent: Option<String>,
+    pub agent: Option<Text>,
 }
 
 /// The lines of one worker that are not written yet.
@@ -164,25 +165,25 @@ impl Entry {
         }
     }
 
-    fn line(&self, asked: &Asked, took: Duration) -> Access {
-        let text = |value: &Option<HeaderValue>| {
-            value.as_ref().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+    fn line<'a>(&'a self, asked: &'a Asked, took: Duration) -> Access<Cow<'a, str>> {
+        let text = |value: &'a Option<HeaderValue>| {
+            value.as_ref().map(|value| String::from_utf8_lossy(value.as_bytes()))
         };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let path = asked.uri.path_and_query().map_or("/", |path| path.as_str());
         Access {
             time: u64::try_from(now.as_millis()).unwrap_or_default(),
             client: asked.client,
-            user: self.user.clone(),
-            host: asked.host.clone(),
-            method: asked.method.to_string(),
-            path: path.to_owned(),
+            user: self.user.as_deref().map(Cow::from),
+            host: asked.host.as_str().into(),
+            method: asked.method.as_str().into(),
+            path: path.into(),
             protocol: match asked.version {
                 hyper::Version::HTTP_2 => "2",
                 hyper::Version::HTTP_10 => "1.0",
                 _ => "1.1",
             }
-            .to_owned(),
+            .into(),
             status: self.status,
             bytes: self.bytes,
             ms: took.as_micros() as f64 / 1e3,

@@ -14,7 +14,7 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// Headers that only concern one connection (RFC 9110, section 7.6.1).
-const OF_CONNECTION: [HeaderName; 7] = [
+static OF_CONNECTION: [HeaderName; 7] = [
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
     PROXY_AUTHENTICATE,
@@ -23,8 +23,10 @@ const OF_CONNECTION: [HeaderName; 7] = [
     TRANSFER_ENCODING,
     UPGRADE,
 ];
+/// Values of `Connection` that remove no header of that name. `Keep-Alive` is always removed.
+const NOT_REMOVED_BY_NAME: [&str; 4] = ["keep-alive", "", "te", "host"];
 /// Headers from which some frameworks and authentication servers take the path, instead of from the request.
-const PATH_OVERRIDES: [HeaderName; 4] = [
+static PATH_OVERRIDES: [HeaderName; 4] = [
     HeaderName::from_static("x-forwarded-prefix"),
     HeaderName::from_static("x-forwarded-uri"),
     HeaderName::from_static("x-original-url"),
@@ -33,8 +35,15 @@ const PATH_OVERRIDES: [HeaderName; 4] = [
 
 /// Removes the headers with which a client could name another path than the one that was authorized.
 pub(crate) fn strip_path_overrides(headers: &mut HeaderMap) {
-    for name in &PATH_OVERRIDES {
-        headers.remove(name);
+    remove_all(headers, &PATH_OVERRIDES);
+}
+
+/// Removes headers that few messages have. Comparing all names is faster than hashing each of these.
+fn remove_all(headers: &mut HeaderMap, names: &[HeaderName]) {
+    if headers.keys().any(|name| names.contains(name)) {
+        for name in names {
+            headers.remove(name);
+        }
     }
 }
 
@@ -47,14 +56,12 @@ pub(crate) fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
         for name in names {
             if name.eq_ignore_ascii_case("upgrade") {
                 upgrade = headers.get(UPGRADE).filter(|to| !names_h2c(to)).cloned();
-            } else if !["", "te", "host"].iter().any(|kept| name.eq_ignore_ascii_case(kept)) {
+            } else if !NOT_REMOVED_BY_NAME.iter().any(|other| name.eq_ignore_ascii_case(other)) {
                 headers.remove(name);
             }
         }
     }
-    for name in &OF_CONNECTION {
-        headers.remove(name);
-    }
+    remove_all(headers, &OF_CONNECTION);
     // gRPC needs this value, which every hop may keep.
     if headers.get(TE).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"trailers")) {
         headers.remove(TE);
@@ -113,6 +120,8 @@ impl Client {
     /// Tells the replica where the request comes from. What untrusted clients claim is removed.
     pub(crate) fn introduce(&self, headers: &mut HeaderMap, is_trusted: bool) {
         let before = headers.remove(FORWARDED).filter(|_| is_trusted);
+        // Grow once for the headers below. This only fails for a map that is far larger than any request.
+        let _ = headers.try_reserve(6);
         let host = headers.get(HOST).and_then(|host| host.to_str().ok());
         let own = match host.filter(|host| !host.contains(['"', '\\'])) {
             Some(host) => [&self.forwarded, ";host=\"", host, "\""].concat(),
@@ -123,7 +132,9 @@ impl Client {
             Some(before) => format!("{before}, {own}"),
             None => own,
         };
-        headers.extend(HeaderValue::try_from(chain).ok().map(|chain| (FORWARDED, chain)));
+        if let Ok(chain) = HeaderValue::try_from(chain) {
+            headers.insert(FORWARDED, chain);
+        }
         if is_trusted {
             let before = headers.get(FOR).and_then(|before| before.to_str().ok());
             let chain = before.map(|before| format!("{before}, {}", self.address));
