@@ -15,7 +15,8 @@ use crate::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoic
 const KEYS: &str = "/etc/muster";
 
 /// Returns the unit of an agent with these options. Stricter protection is impossible, because the
-/// agent changes kernel settings, loads a module, thaws containers, and looks up the owners of ports.
+/// agent changes kernel settings, loads a module, thaws containers, looks up the owners of ports, and copies setuid and
+/// setgid files.
 ///
 /// # Errors
 ///
@@ -67,7 +68,6 @@ NoNewPrivileges=yes
 LockPersonality=yes
 MemoryDenyWriteExecute=yes
 RestrictRealtime=yes
-RestrictSUIDSGID=yes
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
 SystemCallArchitectures=native
 

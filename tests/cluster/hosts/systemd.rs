@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::support::{Cluster, Ended, LATER, MUSTER, PAGE, PORT, SOON, started, wait_for};
+use crate::volumes::snapshots::RESTIC;
 
 pub(crate) const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/systemd.sh");
 
@@ -95,4 +96,29 @@ fn row_52_systemd_restarts_an_agent_that_ends_or_hangs() {
     host.run(&[MUSTER, "agent", "uninstall"]);
     assert!(host.agent().is_none(), "the agent is stopped");
     assert!(cluster.page("h1", PORT).is_some(), "its containers run on");
+}
+
+const SETGID: &str = "services:
+  db:
+    image: busybox:1
+    command: [sh, -c, 'mkdir -p -m 2775 /data/shared; exec sleep 1d']
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+volumes:
+  data:
+";
+
+#[test]
+fn the_unit_lets_the_agent_copy_a_setgid_folder() {
+    let host = Host::boot();
+    let cluster = &host.cluster;
+    cluster.load("h1", &["busybox:1", RESTIC]);
+    host.run(&[MUSTER, "agent", "install"]);
+    cluster.muster("h1", &["init"]).success();
+    let folder = cluster.compose("shared", SETGID);
+    let shell = |line: &str| cluster.shell("h1", &folder, line).success();
+    shell("mkdir /run/nas && echo secret >pass && MUSTER up");
+    shell("MUSTER backup set /run/nas --password-file pass --no-schedule && MUSTER backup run");
+    shell("MUSTER exec -T db chmod 700 /data/shared && MUSTER restore -y");
+    assert_eq!(shell("MUSTER exec -T db stat -c %a /data/shared"), "2775");
 }
