@@ -229,7 +229,7 @@ impl<E: Engine> Agent<E> {
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let seat = self.seats.here()?;
-        let begun = begin(&*self.engine, &cluster.core, &cluster.settings.name, order).await?;
+        let begun = begin(cluster, order).await?;
         Ok(stream_of(self.go_on(cluster, (begun, seat), input)))
     }
 
@@ -267,12 +267,8 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Starts the requested operation in a replica on this host.
-async fn begin<E: Engine>(
-    engine: &E,
-    core: &CoreHandle,
-    host: &str,
-    order: &Order,
-) -> Result<Begun, ApiError> {
+async fn begin<E: Engine>(cluster: &Cluster<E>, order: &Order) -> Result<Begun, ApiError> {
+    let (engine, core, host) = (&*cluster.engine, &cluster.core, cluster.settings.name.as_str());
     let ReplicaId { service, index, .. } = &order.replica;
     match &order.wish {
         Wish::Copy(step) => copies::begin(engine, core, host, (&order.replica, step)).await,
@@ -287,6 +283,8 @@ async fn begin<E: Engine>(
                 let words = format!("replica {index} of `{service}` is not running on `{host}`");
                 ApiError::user(words).hint(format!("run `muster ps {service}` to see where it is"))
             })?;
+            // Docker refuses while the update of a standby copy has paused the container.
+            let _turn = cluster.pauses.turn.read().await;
             if *detach {
                 engine.launch(&container.id, hook).await.map_err(refused)?;
                 return Ok(Begun::Said(vec![Frame::Begun, Frame::Ended(0)]));

@@ -67,6 +67,7 @@ impl<E: Engine> Executor<E> {
             Operation::Run(run) => self.run(*run, progress).await,
             Operation::Start { container, secrets } => {
                 check_restart(&progress.core, &container).await?;
+                let _starting = self.mover.starts.begin().await;
                 let _turn = self.adoptions.take_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
                 self.engine.start(&container).await.map_err(Failure::from)
@@ -78,6 +79,7 @@ impl<E: Engine> Executor<E> {
                 self.engine.stop_within(&container, timeout).await?;
                 progress.tell(Phase::Starting).await;
                 check_restart(&progress.core, &container).await?;
+                let _starting = self.mover.starts.begin().await;
                 self.engine.start(&container).await.map_err(Failure::from)
             }
             Operation::Stop { container, farewell, timeout } => {
@@ -222,6 +224,7 @@ impl<E: Engine> Executor<E> {
         // Fetching the image and the volumes may have taken long.
         check_start(&progress.core, &run.replica, run.generation).await?;
         add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
+        let _starting = self.mover.starts.begin().await;
         match is_adopted {
             true => self.adoptions.replace(container, &own).await,
             false => self.engine.run(&container).await.map(|_| ()).map_err(Failure::from),

@@ -15,7 +15,7 @@ use crate::api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::logic::view::ClusterView;
-use crate::logic::volumes::handover::{Handover, handover};
+use crate::logic::volumes::handover::moved_to;
 use crate::logic::volumes::uses::current_on;
 use crate::model::{HostId, Plan};
 use crate::swarm;
@@ -126,10 +126,7 @@ fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<Lost
     let volumes = current_on(after, plan, host).into_iter().map(|name| {
         let other = after.volume_host(&name).filter(|other| *other != host);
         // Of several old copies, the last one counts again.
-        let other = other.map(|other| match handover(after, &name, other) {
-            Some(Handover::Done(last)) => last,
-            Some(Handover::Pending(_)) | None => other,
-        });
+        let other = other.map(|other| moved_to(after, &name, other).unwrap_or(other));
         let copies = after.state.standbys().flat_map(|(keeper, report)| {
             let copies = report.copies.values();
             let copies = copies.filter(|copy| copy.from == *host && copy.volumes.contains(&name));

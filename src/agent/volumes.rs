@@ -9,6 +9,7 @@ pub(super) mod expiry;
 mod recovery;
 pub(super) mod serving;
 pub(super) mod size;
+pub(super) mod starts;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,6 +26,7 @@ use tokio_util::io::SyncIoBridge;
 
 use self::aside::{Reason, set_aside};
 use self::size::allocated;
+use self::starts::Starts;
 use super::core_handle::CoreHandle;
 use super::progress::Progress;
 use super::rpc::{Header, encode};
@@ -54,6 +56,8 @@ pub(super) struct Mover<E> {
     transport: Transport,
     /// Names of the volumes that are being copied.
     busy: Mutex<BTreeSet<String>>,
+    /// The containers that are starting.
+    pub(super) starts: Starts,
 }
 
 /// Prevents other copies of a volume until it is dropped.
@@ -76,7 +80,7 @@ impl<E> Mover<E> {
 
 impl<E: Engine> Mover<E> {
     pub(super) fn new(engine: Arc<E>, transport: Transport) -> Self {
-        Self { engine, transport, busy: Mutex::default() }
+        Self { engine, transport, busy: Mutex::default(), starts: Starts::default() }
     }
 
     /// Prevents other copies of a volume.
@@ -393,7 +397,7 @@ pub(super) async fn await_others<E: Engine>(
         let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
         match users.difference(accepted).next() {
             None => return Ok(()),
-            Some(user) if Instant::now() > until => {
+            Some(user) if Instant::now() >= until => {
                 return Err(format!("container `{user}` still uses it"));
             }
             Some(_) => tokio::time::sleep(LOOK).await,

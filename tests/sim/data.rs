@@ -37,7 +37,7 @@ const N_STEPS: usize = 24;
 /// Time between two writes of a container.
 const TICK: Duration = Duration::from_millis(500);
 /// How long an agent hangs.
-const HANG: Duration = Duration::from_secs(30);
+const HANG_TIME: Duration = Duration::from_secs(30);
 /// Ticks between two updates of the standby copy.
 const TICKS_PER_COPY: u32 = 10;
 
@@ -278,7 +278,7 @@ impl Model {
             }
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => {
-                self.world.hosts[host].paused_until = self.world.now + HANG;
+                self.world.hosts[host].paused_until = self.world.now + HANG_TIME;
                 self.world.met.pauses += 1;
             }
             Action::FillDisk(host) => self.set_disk_full(host, true),

@@ -90,11 +90,7 @@ impl<E: Engine> Agent<E> {
             Wish::Forward { ready: _ } => Some(format!("forward {app} {service}/{index}")),
         };
         let begun = match self.seats.here() {
-            Ok(seat) => {
-                let name = &cluster.settings.name;
-                let begun = begin(&*self.engine, &cluster.core, name, &order).await;
-                begun.map(|begun| (begun, seat))
-            }
+            Ok(seat) => begin(&cluster, &order).await.map(|begun| (begun, seat)),
             Err(error) => Err(error),
         };
         if let Some(what) = what {

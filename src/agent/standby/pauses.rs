@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::Semaphore;
+use tokio::sync::RwLock;
 
 use super::copies::blocking;
 use crate::model::{Container, ContainerState};
@@ -19,8 +19,8 @@ const FILE: &str = "paused.json";
 pub(in crate::agent) struct Pauses {
     file: PathBuf,
     names: Mutex<BTreeSet<String>>,
-    /// Only one host at a time copies volumes while services are paused.
-    pub(in crate::agent) turn: Semaphore,
+    /// Only one host at a time copies volumes while services are paused, and holds this exclusively.
+    pub(in crate::agent) turn: RwLock<()>,
 }
 
 impl Pauses {
@@ -32,7 +32,7 @@ impl Pauses {
             names.inspect_err(|error| tracing::error!(%error, "cannot read {FILE}")).ok()
         });
         let names = Mutex::new(names.unwrap_or_default());
-        Arc::new(Self { file, names, turn: Semaphore::new(1) })
+        Arc::new(Self { file, names, turn: RwLock::new(()) })
     }
 
     fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {

@@ -26,8 +26,7 @@ pub(in crate::agent) async fn serve<E: Engine>(
     volumes: BTreeSet<String>,
     (mut to, mut from): (SendStream, RecvStream),
 ) {
-    // The semaphore is only closed when the agent stops.
-    let Ok(_turn) = cluster.pauses.turn.acquire().await else { return };
+    let _turn = cluster.pauses.turn.write().await;
     // Services that are not running must not start meanwhile.
     cluster.core.event(Event::Paused(volumes.clone())).await;
     let held = cluster.hold(&volumes, &mut to, &mut from).await;

@@ -93,6 +93,7 @@ impl<E: Engine> Cluster<E> {
             agent.meet(self, members, Step::Stopped).await?;
             let now = self.core.now().wall;
             copy_all(&folders, Pass::Last).await?;
+            let _blocked = self.mover.starts.block().await;
             for source in sources {
                 let users = engine.volume_users(&source.name).await;
                 let users = users.map_err(|error| error.sentence())?;

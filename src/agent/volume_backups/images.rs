@@ -18,6 +18,8 @@ use crate::model::{PullPolicy, Snapshot, WallSeconds};
 
 /// Name of the temporary volume with the archives, without its suffix.
 const ARCHIVES: &str = "muster-images";
+const NOT_IN_BACKUP: &str =
+    "it is not in this backup; choose another with `--at`, or build it with `muster up`";
 /// Bytes to read from an archive at a time.
 const CHUNK: usize = 256 << 10;
 
@@ -86,15 +88,11 @@ impl<E: Engine> Cluster<E> {
     }
 
     async fn import(&self, image: &str, folder: &Path) -> Result<(), String> {
-        let file = File::open(archive(folder, image)).await.map_err(|error| {
-            match error.kind() {
-            io::ErrorKind::NotFound => {
-                "it is not in this backup; choose another with `--at`, or build it with `muster up`"
-                    .to_owned()
-            }
+        let unreadable = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => NOT_IN_BACKUP.to_owned(),
             _ => error.to_string(),
-        }
-        })?;
+        };
+        let file = File::open(archive(folder, image)).await.map_err(unreadable)?;
         // A read error truncates the stream, which makes the load fail.
         let chunks = ReaderStream::with_capacity(file, CHUNK).filter_map(async |chunk| chunk.ok());
         self.engine.load_image(Box::pin(chunks)).await.map_err(|error| error.sentence())?;

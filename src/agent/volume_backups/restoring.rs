@@ -13,7 +13,8 @@ use crate::agent::core_handle::stopping;
 use crate::agent::handle::Agent;
 use crate::agent::jobs::running;
 use crate::agent::rpc::{Answer, Request, RestoreHere};
-use crate::agent::volumes::{STOP, await_release};
+use crate::agent::volumes::STOP;
+use crate::agent::volumes::starts::await_all;
 use crate::api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use crate::docker::{CreateVolume, Engine};
 use crate::logic::Delta;
@@ -32,8 +33,8 @@ type Orders = BTreeMap<HostId, RestoreHere>;
 struct Prepared {
     restored: VolumesRestored,
     orders: Orders,
-    /// Images to load on this host. If there are any, their snapshot is the first entry of `restored`.
-    images: BTreeSet<String>,
+    /// Images to load on this host, and their snapshot.
+    images: Option<(BTreeSet<String>, Snapshot)>,
 }
 
 impl<E: Engine> Agent<E> {
@@ -52,8 +53,10 @@ impl<E: Engine> Agent<E> {
         if dry_run {
             return Ok(restored);
         }
-        if let Some(first) = restored.volumes.first_mut().filter(|_| !images.is_empty()) {
-            first.failure = cluster.restore_images(&restic, &first.snapshot, &images).await.err();
+        if let Some((references, snapshot)) = &images {
+            let failure = cluster.restore_images(&restic, snapshot, references).await.err();
+            let entry = restored.volumes.iter_mut().filter(|one| one.snapshot == *snapshot);
+            entry.for_each(|one| one.failure.clone_from(&failure));
         }
         let number = wall_millis();
         if orders.len() > 1 {
@@ -188,22 +191,16 @@ impl<E: Engine> Agent<E> {
         let check = async || cluster.volumes_of(order).await.map_err(|error| error.message);
         check().await?;
         self.complete(cluster, together, Step::Ready).await?;
-        let names = volumes.iter().map(|(volume, _)| &volume.spec.name);
-        let frozen = names.map(|name| (name.clone(), Freeze::Everyone)).collect();
-        let released = async || {
-            for (name, _) in &restored {
-                let wait = await_release(engine, name, STOP).await;
-                wait.map_err(|reason| format!("volume `{name}`: {reason}"))?;
-            }
-            Ok::<(), String>(())
-        };
+        let names: Vec<&str> = restored.iter().map(|(name, _)| name.as_str()).collect();
+        let frozen = names.iter().map(|name| ((*name).to_owned(), Freeze::Everyone)).collect();
         let replace = async {
-            released().await?;
+            await_all(engine, &names, STOP).await?;
             check().await?;
             self.complete(cluster, together, Step::Stopped).await?;
+            // A start that was ordered before the freeze may only now reach Docker.
+            let blocked = cluster.mover.starts.block_when_released(engine, &names).await?;
             self.swap(cluster, &restored).await?;
-            // A container that was already starting may have mounted the previous data.
-            released().await?;
+            drop(blocked);
             // The other host may have got the previous data.
             check().await?;
             // A failure of another host does not undo what has changed here.
@@ -268,28 +265,23 @@ fn prepare(
     let chosen = choose(&view, (revision, plan), &wish, snapshots)
         .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
     let (mut volumes, mut orders) = (Vec::new(), Orders::new());
-    let (images, snapshot) = chosen.images.unzip();
-    volumes.extend(snapshot.map(|snapshot| RestoredVolume {
+    volumes.extend(chosen.images.iter().map(|(_, snapshot)| RestoredVolume {
         volume: snapshot.volume.clone(),
         host: view.host_name(view.me),
-        snapshot,
+        snapshot: snapshot.clone(),
         replaces: false,
         sets_aside: false,
         failure: None,
     }));
     for restore in chosen.volumes {
         let name = view.host_name(&restore.host);
-        let has = |host: &HostId| {
-            let facts = view.hosts.get(host).map(|host| &host.facts);
-            facts.is_some_and(|facts| facts.volumes.contains(&restore.volume))
-        };
         // Hosts do not report volumes that muster did not create.
         let is_external = revision.volumes.get(&restore.key).is_some_and(|spec| spec.external);
         volumes.push(RestoredVolume {
             volume: restore.volume.clone(),
             host: name.clone(),
             snapshot: restore.snapshot.clone(),
-            replaces: is_external || has(&restore.host),
+            replaces: is_external || view.has_volume(&restore.host, &restore.volume),
             sets_aside: view.hosts.get(&restore.host).is_some_and(|host| host.facts.sets_aside),
             failure: None,
         });
@@ -303,5 +295,5 @@ fn prepare(
         order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
     }
     let restored = VolumesRestored { volumes, without: chosen.without };
-    Ok(Prepared { restored, orders, images: images.unwrap_or_default() })
+    Ok(Prepared { restored, orders, images: chosen.images })
 }

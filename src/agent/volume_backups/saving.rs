@@ -48,7 +48,7 @@ impl<E: Engine> Agent<E> {
         let apps = request.apps.clone();
         let look = move |core: &Core| {
             let view = core.view();
-            (work(&view, &apps), images::to_back_up(&view, &apps))
+            (work(&view, &apps), images::local_only(&view, &apps))
         };
         let (mut found, images) = cluster.core.look(look).await?;
         for group in &mut found.groups {

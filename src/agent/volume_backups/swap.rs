@@ -106,7 +106,7 @@ impl<E: Engine> Agent<E> {
             return Err(format!("cannot write {FILE}: {error}"));
         }
         // A standby copy must not get some volumes from before the swap and others from after it.
-        let _pauses = cluster.pauses.turn.acquire().await;
+        let _pauses = cluster.pauses.turn.write().await;
         match self.settle(cluster, &swap).await {
             Outcome::Done => Ok(()),
             Outcome::Undone(reason) => Err(reason),

@@ -22,9 +22,8 @@ use crate::logic::core::Core;
 use crate::logic::plan::load_of_others;
 use crate::logic::schedule;
 use crate::logic::volumes::aside::Aside;
-use crate::logic::volumes::handover::{Handover, handover};
 use crate::logic::volumes::moves;
-use crate::logic::volumes::uses::{Use, uses};
+use crate::logic::volumes::uses::{Use, local_uses};
 use crate::model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
@@ -134,7 +133,7 @@ impl<E: Engine> Agent<E> {
         let volumes = self.engine.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
-        let look = move |core: &Core| (all_uses(core), names(core), copies(core, now));
+        let look = move |core: &Core| (local_uses(&core.view()), names(core), copies(core, now));
         let (needed, names, copies) = cluster.core.look(look).await?;
         let asides = aside::list(&*self.engine).await;
         let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
@@ -163,15 +162,12 @@ impl<E: Engine> Agent<E> {
             return Ok(Vec::new());
         }
         let mut removed = Vec::new();
-        let (all, superseded) =
-            cluster.core.look(|core| (all_uses(core), superseded(core))).await?;
+        let uses = cluster.core.look(|core| local_uses(&core.view())).await?;
         for view in self.volumes_here(cluster).await? {
             let mut kept = view.needed();
             // Volumes that muster did not create may belong to Docker Compose or the user.
             let is_ours = view.volume.app.is_some() && !view.spare && view.about.is_none();
-            // Unless it was handed over, a second copy may be the newer one, as on a removed host that has joined again.
-            let is_at_risk = all.get(&view.volume.name).is_some_and(|one| one.is_at_risk)
-                || view.used_on.is_some() && !superseded.contains_key(&view.volume.name);
+            let is_at_risk = uses.get(&view.volume.name).is_some_and(|one| one.is_at_risk);
             let is_unused = request.unused && kept.is_none() && is_ours && !is_at_risk;
             // Docker Compose may have created it, before muster took over the app.
             let is_old_copy = view.used_on.is_some();
@@ -250,28 +246,6 @@ fn accept(core: &Core, app: &AppName, key: &str) -> Result<(), ApiError> {
         }
     }
     Ok(())
-}
-
-/// Returns how apps use the volumes of this host. Includes old copies of volumes whose apps are down.
-fn all_uses(core: &Core) -> BTreeMap<String, Use> {
-    let view = core.view();
-    let mut all = uses(&view);
-    for (name, host) in superseded(core) {
-        let is_at_risk = view.liveness(&host) != Liveness::Alive;
-        all.entry(name).or_insert(Use { host: Some(host), is_at_risk, ..Use::default() });
-    }
-    all
-}
-
-/// Maps each volume that this host has handed over to the host that holds it now.
-fn superseded(core: &Core) -> BTreeMap<String, HostId> {
-    let (view, own) = (core.view(), core.state().standbys_of(core.me()));
-    let names = own.into_iter().flat_map(|own| own.handed_over.keys());
-    let current = |name: &String| match handover(&view, name, view.me)? {
-        Handover::Done(host) => Some((name.clone(), host.clone())),
-        Handover::Pending(_) => None,
-    };
-    names.filter_map(current).collect()
 }
 
 /// Describes data that was set aside.

@@ -11,7 +11,7 @@ use muster_sync::Pass;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::aside::{self, Reason};
-use super::{COPY_TIMEOUT, STOP, await_release, blocking, find, rename, sync_parents};
+use super::{COPY_TIMEOUT, await_release, blocking, find, rename, sync_parents};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::rpc::{Answer, Request};
@@ -184,7 +184,7 @@ impl<E: Engine> Cluster<E> {
     async fn swap(&self, volume: &str, new: PathBuf, current: PathBuf) -> Result<(), Failure> {
         let (engine, now) = (&*self.engine, self.core.now().wall);
         let swap = async {
-            await_release(engine, volume, STOP).await?;
+            let _blocked = self.mover.starts.block_when_released(engine, &[volume]).await?;
             let created = aside::create(engine, volume, Reason::Replaced, now).await;
             let (_, spare) = created.map_err(|failure| failure.reason)?;
             rename(new, spare.clone()).await.map_err(|failure| failure.reason)?;

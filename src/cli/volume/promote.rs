@@ -5,13 +5,13 @@ use crate::cli::errors::{CliError, Outcome};
 use crate::cli::users::WaitArgs;
 use crate::cli::{Context, show, terminal};
 
-/// Switch a volume to its standby copy, or to data that was set aside
+/// Fail over to the standby copy of a volume, or recover data that was set aside
 ///
 /// If the host of a volume has failed, its services start on the host with the standby copy. Changes since the last
 /// update of the copy are only on the failed host. If that host returns, its volume is kept under another name.
 ///
-/// With a name such as `shop_data.old-20260621-143000`, that data goes back into its volume while the services are
-/// stopped. The data that it replaces is set aside for 7 days.
+/// Given the name of data that was set aside, such as `shop_data.old-20260621-143000`, it stops the services, puts
+/// that data back into its volume, and starts them again. The replaced data is set aside for 7 days.
 #[derive(Debug, clap::Args)]
 pub(super) struct PromoteArgs {
     /// Only show what would be lost

@@ -36,7 +36,7 @@ pub use self::replicas::{OwnData, own_data_of};
 pub use self::sharing::{Sharing, sharing};
 use super::groups::groups;
 use super::view::ClusterView;
-use super::volumes::handover::{Handover, handover, has_or_gets};
+use super::volumes::handover::{has_or_awaits, moved_to};
 use super::volumes::{mounted, moves, of_other_apps};
 use crate::model::{
     AppName, Begins, DataCopies, Deployment, HostId, Intent, LocalData, MountSource, ReplicaData,
@@ -358,10 +358,10 @@ fn places_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> 
     last.retain(|_, host| !state.is_removed(host));
     for (name, host) in &mut last {
         // A move to that host may have been cancelled by `down`.
-        if let Some(holder) = view.volume_host(name).filter(|_| !has_or_gets(view, name, host)) {
+        if let Some(holder) = view.volume_host(name).filter(|_| !has_or_awaits(view, name, host)) {
             host.clone_from(holder);
         }
-        if let Some(Handover::Done(to)) = handover(view, name, host) {
+        if let Some(to) = moved_to(view, name, host) {
             host.clone_from(to);
         }
     }

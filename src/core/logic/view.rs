@@ -302,6 +302,11 @@ impl<'a> ClusterView<'a> {
         Some(self.times?.0.since(self.membership.present_since(host)?))
     }
 
+    /// Returns true if a host reports a volume.
+    pub fn has_volume(&self, host: &HostId, name: &str) -> bool {
+        self.hosts.get(host).is_some_and(|host| host.facts.volumes.contains(name))
+    }
+
     /// Returns the host that is used for a volume without a known location: one that reports it and has not handed it
     /// over, live ones first.
     pub fn volume_host(&self, name: &str) -> Option<&'a HostId> {

@@ -23,14 +23,14 @@ pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {
     exec_in_db(cluster, folder, &["psql", "-AtqU", "postgres", "-c", text])
 }
 
-/// Runs a program in the service `db`. `exec` is refused while an update of its standby copy pauses the container.
+/// Runs a program in the service `db`. It fails if an update of the standby copy pauses the container just as it starts.
 #[track_caller]
 pub(crate) fn exec_in_db(cluster: &Cluster, folder: &Path, command: &[&str]) -> String {
     let mut last = None;
     wait_for("the container is not paused", SOON, || {
         let ended = cluster.muster_in("h1", folder, &[&["exec", "-T", "db"], command].concat());
         let Ended { stdout, stderr, .. } = last.insert(ended);
-        !stdout.contains("paused") && !stderr.contains("paused") && !stderr.contains("is starting")
+        !stdout.contains("paused") && !stderr.contains("is starting")
     });
     last.expect("it was awaited").success()
 }

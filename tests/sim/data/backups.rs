@@ -17,7 +17,7 @@ use crate::apps::shop_name;
 /// Time for the download of a snapshot.
 const DOWNLOAD: Duration = Duration::from_secs(2);
 /// Time for a command to be planned and known everywhere.
-const GOSSIP: Duration = Duration::from_secs(1);
+const GOSSIP_DELAY: Duration = Duration::from_secs(1);
 
 /// The repository, and the restore that is running.
 #[derive(Default)]
@@ -38,7 +38,7 @@ struct Restore {
 impl Model {
     /// Runs `backup run`. If it succeeds without a fault, a snapshot has to have the last write.
     pub(super) fn back_up(&mut self, at: usize) -> Option<()> {
-        self.pass(GOSSIP);
+        self.pass(GOSSIP_DELAY);
         self.world.can_ask(at, at).then_some(())?;
         let (hosts, mut has_failed, mut is_complete) = (self.responding(at), false, false);
         for host in hosts.iter().copied() {
@@ -55,7 +55,7 @@ impl Model {
         let is_due = !has_failed
             && self.is_whole()
             && hosts.iter().copied().eq(self.members())
-            && self.settled_since + GOSSIP * 15 < self.world.now
+            && self.settled_since + GOSSIP_DELAY * 15 < self.world.now
             && self.mounting(at, App::Shop).is_some()
             && !self.confirmed.is_empty();
         assert!(is_complete || !is_due, "a backup has succeeded without the last write");

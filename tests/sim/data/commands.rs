@@ -10,7 +10,7 @@ use muster::logic::core::{Core, Event};
 use muster::logic::locate::{self, Note, Question};
 use muster::logic::standby::{groups, successor};
 use muster::logic::volumes::admission::{Admitted, admit};
-use muster::logic::volumes::uses::{Use, current_on, other_user, uses};
+use muster::logic::volumes::uses::{Use, current_on, local_uses, other_user};
 use muster::logic::volumes::{last_run, moves};
 use muster::model::{
     AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life, Liveness,
@@ -219,7 +219,7 @@ impl Model {
 
     /// Returns how apps use the volume, as a host sees it.
     fn use_on(&self, host: usize, name: &str) -> Use {
-        uses(&self.core(host).view()).remove(name).unwrap_or_default()
+        local_uses(&self.core(host).view()).remove(name).unwrap_or_default()
     }
 
     /// Moves the volume. If no host has a fault, it has to arrive.

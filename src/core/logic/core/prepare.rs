@@ -13,7 +13,7 @@ use crate::logic::host::{Desired, Due, Known, usual_name};
 use crate::logic::names::replica_name;
 use crate::logic::operation::{Failure, Observation, RunReplica};
 use crate::logic::plan::gang::environment;
-use crate::logic::standby::work::{continues, takeover_here};
+use crate::logic::standby::work::{continues, incoming_takeover};
 use crate::logic::targets::spec_of;
 use crate::logic::vertical::size_spec;
 use crate::logic::view::ClusterView;
@@ -183,7 +183,8 @@ impl Preparing<'_, '_> {
         let replica = &assignment.replica;
         let volumes = self.volumes(revision, replica, &desired.deployment);
         let continues = continues(self.view, revision, volumes.values().map(|spec| &spec.name))?;
-        let has_continued = |spec: &VolumeSpec| takeover_here(self.view, app, &spec.name).is_some();
+        let has_continued =
+            |spec: &VolumeSpec| incoming_takeover(self.view, app, &spec.name).is_some();
         let data_from = match volumes.values().any(has_continued) {
             // The move was before.
             true => None,

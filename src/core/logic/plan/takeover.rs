@@ -8,7 +8,7 @@ use crate::logic::shares::fencing_left;
 use crate::logic::standby::{Group, groups, successor};
 use crate::logic::targets::Target;
 use crate::logic::volumes::handover::{
-    Handover, is_done, is_only_copy_left, may_be_outdated, never_arrived, outdated,
+    Handover, is_only_copy_left, is_taken_over, may_be_outdated, never_arrived, outdated,
 };
 use crate::logic::volumes::may_mount;
 use crate::logic::volumes::moves::ordered;
@@ -147,7 +147,7 @@ impl<'a> Planner<'a> {
     /// been deleted. A move waits for the takeover to complete.
     pub(super) fn may_move(&mut self, data: &str, host: &HostId, is_order: bool) -> bool {
         let Some(takeover) = self.takeovers.get_mut(data) else { return true };
-        let may_leave = is_order && is_done(self.view, data, takeover)
+        let may_leave = is_order && is_taken_over(self.view, data, takeover)
             || is_only_copy_left(self.view, data, host, takeover);
         let stays = !may_leave && !takeover.moved && self.pins.get(data) == Some(&takeover.host);
         if stays || self.revision.sequence <= takeover.sequence {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Group, groups, keepers};
 use crate::logic::operation::{Continue, Failure};
 use crate::logic::view::ClusterView;
-use crate::logic::volumes::handover::{handover, is_done};
+use crate::logic::volumes::handover::{handover, is_taken_over};
 use crate::logic::volumes::has_container;
 use crate::model::{
     AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
@@ -137,7 +137,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
 }
 
 /// Returns the last takeover of a volume, if it brought the volume to this host.
-pub fn takeover_here<'a>(
+pub fn incoming_takeover<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
     volume: &str,
@@ -159,9 +159,9 @@ pub fn continues<'n>(
     let own = view.state.standbys_of(view.me);
     let mut found: Vec<Continue> = Vec::new();
     for name in volumes {
-        let Some(takeover) = takeover_here(view, &revision.app, name) else { continue };
+        let Some(takeover) = incoming_takeover(view, &revision.app, name) else { continue };
         let is_found = found.iter().any(|one| one.volumes.values().any(|it| it.name == *name));
-        if is_found || is_done(view, name, takeover) {
+        if is_found || is_taken_over(view, name, takeover) {
             continue;
         }
         let number = takeover.number;

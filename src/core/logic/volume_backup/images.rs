@@ -26,7 +26,7 @@ pub fn snapshot_name(view: &ClusterView<'_>, app: &AppName) -> String {
 
 /// Returns what this host has to back up for some apps, or for all if `apps` is empty. For each app and platform,
 /// one of the hosts that hold its images is elected to back up all of them.
-pub fn to_back_up(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Images> {
+pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Images> {
     let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
     let peers = || view.hosts.iter().filter(|(_, host)| host.facts.platform == here.facts.platform);
     let asked = view.state.apps().filter(|app| apps.is_empty() || apps.contains(*app));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     fn saved(cluster: &Cluster) -> Vec<BTreeSet<String>> {
-        let all = cluster.look(|view| to_back_up(view, &BTreeSet::new()));
+        let all = cluster.look(|view| local_only(view, &BTreeSet::new()));
         all.into_iter().map(|one| one.references).collect()
     }
 

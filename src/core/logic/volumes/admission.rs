@@ -1,6 +1,6 @@
 //! Decides what a submitted revision means for data, before it is accepted.
 
-use super::handover::{Handover, handover};
+use super::handover::moved_to;
 use super::moves::{self, Conflict};
 use super::removal::Removal;
 use crate::logic::locate::{Located, Question, locate};
@@ -36,9 +36,7 @@ pub fn admit(question: Question<'_>, mut opened: Revision) -> Admitted {
             let revision = SealedRevision::new(opened.clone());
             let mut current = found.clone();
             for (host, copies) in &mut current {
-                copies.retain(|name, _| {
-                    !matches!(handover(view, name, host), Some(Handover::Done(_)))
-                });
+                copies.retain(|name, _| moved_to(view, name, host).is_none());
             }
             let question = Question { revision: &revision, found: &current, ..question };
             let located = locate(question);

@@ -26,18 +26,26 @@ pub fn handover<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
     let mut next = recipient(view, volume, host);
     for _ in 0..view.hosts.len() {
         let Some(at) = next else { return found };
-        if has(view, at, &incoming(volume)) || awaits_takeover(view, volume, at).is_some() {
+        if view.has_volume(at, &incoming(volume)) || awaits_takeover(view, volume, at).is_some() {
             return found.or(Some(Handover::Pending(at)));
         }
         if at == host && found.is_none() {
             // A move back was cancelled, and the record of the first move is left.
             return None;
         }
-        found = has(view, at, volume).then_some(Handover::Done(at)).or(found);
+        found = view.has_volume(at, volume).then_some(Handover::Done(at)).or(found);
         next = recipient(view, volume, at);
     }
     // The records form a cycle until the newest one arrives.
     next.map(Handover::Pending).or(found)
+}
+
+/// Returns the host with the current copy of a volume whose move away from `host` is complete.
+pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
+    match handover(view, volume, host)? {
+        Handover::Done(current) => Some(current),
+        Handover::Pending(_) => None,
+    }
 }
 
 /// Returns the member that got a volume from a host, unless a standby copy is bringing it back. Until a host has recorded
@@ -62,7 +70,7 @@ pub fn taken_over_by<'a>(
     let first = &plan.takeovers.get(volume)?.host;
     let report = view.state.standbys_of(first);
     let is_source = report.is_some_and(|report| report.handed_over.contains_key(volume))
-        || has(view, first, volume);
+        || view.has_volume(first, volume);
     Some(if is_source && first != host { first } else { pinned })
 }
 
@@ -79,7 +87,7 @@ pub fn awaits_takeover<'a>(
 }
 
 /// Returns true if the new host of a volume has carried out a takeover.
-pub fn is_done(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
+pub fn is_taken_over(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
     let done = view.state.standbys_of(&takeover.host).and_then(|report| report.done.get(volume));
     done.is_some_and(|done| *done >= takeover.number)
 }
@@ -91,9 +99,9 @@ pub fn is_only_copy_left(
     host: &HostId,
     takeover: &Takeover,
 ) -> bool {
-    is_done(view, volume, takeover)
-        && !has(view, &takeover.host, volume)
-        && has(view, host, volume)
+    is_taken_over(view, volume, takeover)
+        && !view.has_volume(&takeover.host, volume)
+        && view.has_volume(host, volume)
         && view.liveness(host) == Liveness::Alive
 }
 
@@ -109,14 +117,10 @@ fn new_takeovers<'a>(
     all.filter(move |(_, one)| done.is_none_or(|done| *done < one.number))
 }
 
-fn has(view: &ClusterView<'_>, host: &HostId, volume: &str) -> bool {
-    view.hosts.get(host).is_some_and(|host| host.facts.volumes.contains(volume))
-}
-
 /// Returns true if a host has all or part of a volume, or a standby copy that is about to become it.
-pub fn has_or_gets(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
-    has(view, host, volume)
-        || has(view, host, &incoming(volume))
+pub fn has_or_awaits(view: &ClusterView<'_>, volume: &str, host: &HostId) -> bool {
+    view.has_volume(host, volume)
+        || view.has_volume(host, &incoming(volume))
         || awaits_takeover(view, volume, host).is_some()
 }
 
@@ -128,7 +132,7 @@ pub fn outdated<'a>(
     moves: impl FnOnce() -> Vec<Move>,
 ) -> Option<Handover<'a>> {
     let found = handover(view, volume, host)?;
-    let is_copied = has(view, host, &incoming(volume)) || !has(view, host, volume);
+    let is_copied = view.has_volume(host, &incoming(volume)) || !view.has_volume(host, volume);
     let is_due = is_copied && moves().iter().any(|one| one.spec.name == volume && one.to == *host);
     (!is_due).then_some(found)
 }
@@ -140,8 +144,8 @@ pub fn never_arrived<'a>(
     host: &HostId,
     moves: impl FnOnce() -> Vec<Move>,
 ) -> Option<&'a HostId> {
-    let is_partial = has(view, host, &incoming(volume))
-        && !has(view, host, volume)
+    let is_partial = view.has_volume(host, &incoming(volume))
+        && !view.has_volume(host, volume)
         && awaits_takeover(view, volume, host).is_none();
     let is_stuck =
         is_partial && !moves().iter().any(|one| one.spec.name == volume && one.to == *host);
@@ -156,8 +160,8 @@ pub fn is_in_transit(view: &ClusterView<'_>, volume: &str) -> bool {
 }
 
 fn is_arriving(view: &ClusterView<'_>, volume: &str) -> bool {
-    let is_partial = has(view, view.me, &incoming(volume));
-    let is_due = |from| !has(view, view.me, volume) && has(view, from, volume);
+    let is_partial = view.has_volume(view.me, &incoming(volume));
+    let is_due = |from| !view.has_volume(view.me, volume) && view.has_volume(from, volume);
     let pinning = view.plans.iter().filter(|(_, plan)| plan.pins.get(volume) == Some(view.me));
     let moves: Vec<Move> = pinning.flat_map(|(app, _)| planned(view, app)).collect();
     moves.iter().any(|one| one.spec.name == volume && (is_partial || is_due(&one.from)))
@@ -205,9 +209,9 @@ pub fn cancelled(view: &ClusterView<'_>) -> Vec<String> {
         // If the volume was here before, only the host that had it last can be sending it back.
         let chain = successors(recipient(view, volume, view.me), |at| recipient(view, volume, at));
         let chain = chain.take(view.hosts.len()).take_while(|at| *at != view.me);
-        chain.filter(|at| has(view, at, volume)).last().is_none_or(|last| last == *host)
+        chain.filter(|at| view.has_volume(at, volume)).last().is_none_or(|last| last == *host)
             && recipient(view, volume, host) == Some(view.me)
-            && has(view, view.me, &incoming(volume))
+            && view.has_volume(view.me, &incoming(volume))
     });
     waiting.map(|(_, volume)| volume.clone()).filter(|volume| !is_arriving(view, volume)).collect()
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::handover::{Handover, awaits_takeover, handover};
+use super::handover::{awaits_takeover, moved_to};
 use crate::logic::locate::{own_data_of, sharing};
 use crate::logic::view::ClusterView;
 use crate::model::{
@@ -123,9 +123,8 @@ pub fn planned(view: &ClusterView<'_>, app: &AppName) -> Vec<Move> {
     moves.retain(|one| plan.pins.get(&one.spec.name) == Some(&one.to));
     for Move { spec, from, to, .. } in &mut moves {
         // An earlier move may have completed just as this one was ordered.
-        match handover(view, &spec.name, from) {
-            Some(Handover::Done(current)) if current != to => from.clone_from(current),
-            Some(_) | None => {}
+        if let Some(current) = moved_to(view, &spec.name, from).filter(|current| *current != to) {
+            from.clone_from(current);
         }
     }
     moves

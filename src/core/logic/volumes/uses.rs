@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::handover::{Handover, handover};
+use super::handover::moved_to;
 use super::moves::{self, Move};
 use crate::logic::coordinator::weight;
 use crate::logic::schedule::unfit;
@@ -18,7 +18,7 @@ pub struct Use {
     pub host: Option<HostId>,
     /// Whether it belongs to a replica that its service no longer has.
     pub is_spare: bool,
-    /// Whether that host is not alive, so that an old copy may be all that is left.
+    /// Whether the copy on this host may have data that exists nowhere else, although apps do not use it.
     pub is_at_risk: bool,
 }
 
@@ -59,6 +59,24 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
     needed
 }
 
+/// Like [`uses`], for listing and pruning: includes old copies on this host whose apps are down.
+pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
+    let own = view.state.standbys_of(view.me).into_iter().flat_map(|own| own.handed_over.keys());
+    let moved: BTreeMap<&String, &HostId> =
+        own.filter_map(|name| Some((name, moved_to(view, name, view.me)?))).collect();
+    let mut all = uses(view);
+    for (name, one) in &mut all {
+        // Unless it was handed over, a second copy may be the newer one, as on a removed host that has joined again.
+        let is_elsewhere = one.host.as_ref().is_some_and(|host| host != view.me);
+        one.is_at_risk |= is_elsewhere && !moved.contains_key(name);
+    }
+    for (name, host) in moved {
+        let (is_at_risk, host) = (view.liveness(host) != Liveness::Alive, Some(host.clone()));
+        all.entry(name.clone()).or_insert(Use { host, is_at_risk, ..Use::default() });
+    }
+    all
+}
+
 /// Returns the host that holds the current copy of a volume, if known.
 fn current_host<'a>(
     view: &ClusterView<'a>,
@@ -66,15 +84,11 @@ fn current_host<'a>(
     pinned: Option<&'a HostId>,
     moving: &'a [Move],
 ) -> Option<&'a HostId> {
-    let has =
-        |host: &&HostId| view.hosts.get(*host).is_some_and(|it| it.facts.volumes.contains(name));
+    let has = |host: &&HostId| view.has_volume(host, name);
     match moving.iter().find(|one| one.spec.name == name) {
         // Until the move ends, the previous host has the only complete copy.
         Some(one) => Some(&one.from).filter(|from| has(from) && one.to != *view.me),
-        None => pinned.filter(has).or_else(|| match handover(view, name, view.me)? {
-            Handover::Done(host) => Some(host),
-            Handover::Pending(_) => None,
-        }),
+        None => pinned.filter(has).or_else(|| moved_to(view, name, view.me)),
     }
 }
 
