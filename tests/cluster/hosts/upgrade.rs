@@ -58,6 +58,38 @@ fn upgrade_from_1daf47a_restores_its_standby_copy_and_backup() {
     assert!(status.expect("it is executable").success(), "see its output");
 }
 
+#[test]
+fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
+    let (cluster, old) = (Cluster::bare(2), released("1daf47a"));
+    let folder = cluster.compose("shop", &format!("services:\n{STORE}"));
+    let muster = |host: &str, arguments: &[&str]| {
+        let program = if host == "h1" { old.as_str() } else { MUSTER };
+        cluster.exec_in(host, &folder, &[&[program], arguments].concat()).success()
+    };
+    cluster.start_program("h1", &old, &[]);
+    cluster.start_agent("h2");
+    muster("h1", &["init"]);
+    muster("h2", &["join", &muster("h1", &["token", "create"])]);
+    cluster.await_alive("h2", 2);
+    cluster.load_everywhere(&["busybox:1"]);
+    muster("h1", &["up"]);
+
+    // Each version orders a move in each direction.
+    let mut written = Vec::new();
+    for (n, asked) in ["h1", "h1", "h2", "h2"].into_iter().enumerate() {
+        let to = if cluster.host_of("store") == "h1" { "h2" } else { "h1" };
+        let write = format!("echo {n} >>/data/log");
+        muster(asked, &["exec", "-T", "store", "sh", "-c", &write]);
+        written.push(n.to_string());
+        muster(asked, &["volume", "mv", "shop_data", to, "--replace"]);
+        muster(to, &["restart"]);
+        cluster.await_settled(asked, "shop");
+        assert_eq!(cluster.host_of("store"), to);
+        let log = muster(asked, &["exec", "-T", "store", "cat", "/data/log"]);
+        assert_eq!(log, written.join("\n"), "after the move to {to}");
+    }
+}
+
 /// Each upgrade of an agent may reset `n_resets_max` connections. The start of a released agent in place of this one may
 /// fail the request that is in flight.
 fn upgrade_and_back(released: String, state: State, n_resets_max: usize) {
