@@ -60,6 +60,7 @@ impl<E: Engine> Agent<E> {
             }
             Request::Store(delta) => keep(cluster, *delta).await,
             Request::CheckPorts(ports) => Answer::PortsTaken(cluster.ports_taken(&ports)),
+            Request::CheckProxy => Answer::HasProxy(cluster.has_proxy().await),
             Request::CheckAddresses(addresses) => {
                 Answer::AddressesHeld(network::addresses_held(&addresses))
             }
@@ -171,6 +172,7 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         Request::Submit(_)
         | Request::SubmitFor(..)
         | Request::CheckPorts(_)
+        | Request::CheckProxy
         | Request::CheckAddresses(_)
         | Request::CheckImage(_)
         | Request::KeepImage(_)

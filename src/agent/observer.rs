@@ -47,6 +47,8 @@ enum What {
     Usual,
     /// Also the list of images, which the daemon returns slowly.
     Images,
+    /// Also the host itself, with the ports that other programs use.
+    Host,
     /// Also the disk space, because something did not fit.
     Room,
 }
@@ -73,6 +75,11 @@ impl ObserverHandle {
     /// Returns once the core has received the current containers, networks and volumes.
     pub(super) async fn look(&self) {
         self.ask(What::Usual).await;
+    }
+
+    /// Returns once the core has received the current facts about this host.
+    pub(super) async fn look_at_host(&self) {
+        self.ask(What::Host).await;
     }
 
     /// Like [`Self::refresh`], after the engine's disk ran out of space: the core learns that it is full.
@@ -235,6 +242,9 @@ impl<E: Engine> Observer<E> {
         }
         if !self.is_away && requests.iter().any(|request| request.what == What::Images) {
             self.look_at_images().await;
+        }
+        if !self.is_away && requests.iter().any(|request| request.what == What::Host) {
+            self.look_at_host().await;
         }
     }
 

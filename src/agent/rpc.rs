@@ -36,6 +36,8 @@ pub(super) enum Request {
     Store(Box<Delta>),
     /// Returns which of these ports are unavailable.
     CheckPorts(Vec<PublishedPort>),
+    /// Returns whether a program outside of muster listens on port 80 or 443, after updating the host's facts.
+    CheckProxy,
     /// Returns which of these addresses the host has.
     CheckAddresses(BTreeSet<IpAddr>),
     /// Returns whether the host has this image. Checks the engine, as the image may be new.
@@ -157,6 +159,7 @@ impl Request {
             Self::Submit(_) | Self::SubmitFor(..) => "submit",
             Self::Store(_) => "store",
             Self::CheckPorts(_) => "check ports",
+            Self::CheckProxy => "check proxy",
             Self::CheckAddresses(_) => "check addresses",
             Self::CheckImage(_) => "check image",
             Self::KeepImage(_) => "keep image",
@@ -201,6 +204,8 @@ pub(super) enum Answer {
     Stored,
     /// To [`Request::CheckPorts`]: the ports, each with a description of the program that uses it.
     PortsTaken(Vec<(PublishedPort, String)>),
+    /// To [`Request::CheckProxy`].
+    HasProxy(bool),
     /// To [`Request::CheckAddresses`]: the addresses that the host has.
     AddressesHeld(BTreeSet<IpAddr>),
     /// To [`Request::CheckImage`].

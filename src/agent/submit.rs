@@ -7,6 +7,7 @@ mod fixed;
 mod handover;
 mod images;
 mod ports;
+mod proxies;
 mod published;
 mod runs;
 mod templates;
@@ -267,6 +268,7 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
+        self.detect_proxies(cluster, &request.revision).await?;
         let app = request.revision.app.clone();
         let wall = cluster.core.now().wall;
         let next = move |core: &Core| next(core, &request, wall);

@@ -137,6 +137,25 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
 }
 
 #[test]
+fn a_proxy_that_has_just_started_keeps_labels_off_all_hosts() {
+    let cluster = Cluster::form(2);
+    cluster.load_everywhere(&["busybox:1"]);
+    let app = cluster.compose("app", APP);
+    // In one of the rounds, the proxy is not on the host that coordinates the app.
+    for (proxy_host, other) in [("h1", "h2"), ("h2", "h1")] {
+        let line = "docker run -d --name own -p 80:80 busybox:1 httpd -f && MUSTER up --no-monitor";
+        cluster.shell(proxy_host, &app, line).success();
+        check_withheld(&cluster, &[other]);
+        cluster.muster_in(other, &app, &["down", "-v"]).success();
+        cluster.docker(proxy_host, &["rm", "-f", "own"]);
+        wait_for("the ports are free again", SOON, || {
+            let listed = cluster.muster(other, &["ingress", "ls"]);
+            !listed.stderr.contains("port 80") && status(&cluster, other, STATUS) == "000"
+        });
+    }
+}
+
+#[test]
 fn no_other_way_to_lose_a_proxy_publishes_its_sites() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);

@@ -1,0 +1,87 @@
+//! Detects reverse proxies that have only just started. The first plan of an app with labels decides for good whether
+//! the ingress serves them, so it cannot rely on the periodic reports of the hosts.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::asking::ask_all;
+use crate::agent::ask::{ASK, alive};
+use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
+use crate::agent::rpc::{Answer, Request};
+use crate::api::ApiError;
+use crate::docker::Engine;
+use crate::logic::core::Core;
+use crate::logic::proxies::has_label_routes;
+use crate::model::{HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
+
+/// Polling interval while the facts of a host are on their way.
+const POLL: Duration = Duration::from_millis(50);
+
+impl<E: Engine> Agent<E> {
+    /// If a revision brings an app's first labels, waits until this host knows of every proxy that is running. Skips
+    /// hosts that do not respond or are too old.
+    pub(super) async fn detect_proxies(
+        &self,
+        cluster: &Cluster<E>,
+        revision: &Revision,
+    ) -> Result<(), ApiError> {
+        if !runs_labels(revision) {
+            return Ok(());
+        }
+        let app = revision.app.clone();
+        let hosts = cluster.core.look(move |core| match core.state().winner(&app) {
+            Some(current) if runs_labels(current) => Vec::new(),
+            Some(_) | None => alive(core),
+        });
+        let has_proxy = async |host: HostId| {
+            let has = match host == cluster.host {
+                true => cluster.has_proxy().await,
+                false => {
+                    let answer = self.ask(cluster, &host, &Request::CheckProxy, ASK).await;
+                    matches!(answer, Ok(Answer::HasProxy(true)))
+                }
+            };
+            has.then_some(host)
+        };
+        for host in ask_all(hosts.await?, ASK, has_proxy).await.into_iter().flatten().flatten() {
+            cluster.await_proxy(&host).await?;
+        }
+        Ok(())
+    }
+}
+
+impl<E> Cluster<E> {
+    /// Updates the facts of this host, and returns true if another program listens on a port of the ingress.
+    pub(in crate::agent) async fn has_proxy(&self) -> bool {
+        self.observer.look_at_host().await;
+        self.core.look(|core| reports_proxy(core.facts())).await.unwrap_or_default()
+    }
+
+    /// Waits until the facts of a host show its proxy.
+    async fn await_proxy(&self, host: &HostId) -> Result<(), ApiError> {
+        let deadline = Instant::now() + ASK;
+        loop {
+            let host = host.clone();
+            let unreported = move |core: &Core| {
+                let facts = core.view().hosts.get(&host)?.facts;
+                (!reports_proxy(facts)).then(|| facts.name.clone())
+            };
+            let Some(name) = self.core.look(unreported).await? else { return Ok(()) };
+            if Instant::now() > deadline {
+                let message = format!("a program has just taken port 80 or 443 on host `{name}`");
+                return Err(ApiError::cluster(message).hint("try again in a moment"));
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+fn runs_labels(revision: &Revision) -> bool {
+    revision.intent == Intent::Run && has_label_routes(revision)
+}
+
+fn reports_proxy(facts: &HostFacts) -> bool {
+    WEB_PORTS.iter().any(|port| facts.inventory.taken_ports.contains(&(*port, Protocol::Tcp)))
+}
