@@ -70,6 +70,8 @@ async fn relay(
     };
     // Receive answers while sending events, because the builder may wait for an answer before its next event.
     let is_over = tokio::select! {
+        // Opens the channel of the context before any answer is read.
+        biased;
         () = send => true,
         () = forward_answers(&mut answers, &channels) => false,
     };
@@ -131,4 +133,25 @@ async fn forward_answers(answers: &mut BoxStream<(u32, Answer)>, channels: &Chan
 
 fn lock(channels: &Channels) -> std::sync::MutexGuard<'_, BTreeMap<u32, mpsc::Sender<Answer>>> {
     channels.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_context_that_is_sent_before_it_is_requested_arrives() {
+        // Without `biased`, each round has an even chance of dropping it.
+        for _ in 0..32 {
+            let (context, output) = context(&BuildImage::default());
+            let answers = [Answer::Piece(Bytes::from("tar")), Answer::End];
+            let answers = stream::iter(answers).map(|answer| (CONTEXT_CHANNEL, answer));
+
+            let lines = lines(stream::pending().boxed(), answers.boxed(), output);
+
+            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: Wanted::BuildContext };
+            assert_eq!(lines.collect::<Vec<_>>().await, [ask]);
+            assert_eq!(context.collect::<Vec<_>>().await, [Bytes::from("tar")]);
+        }
+    }
 }
