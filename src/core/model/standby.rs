@@ -95,4 +95,14 @@ pub struct Takeover {
     /// Whether the volume has been moved since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moved: bool,
+    /// Hosts that lost the volume in earlier takeovers, and had not set their copies aside by this one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub earlier: BTreeSet<HostId>,
+}
+
+impl Takeover {
+    /// Returns true if this takeover or an earlier one has made the copy of a host stale.
+    pub fn supersedes(&self, host: &HostId) -> bool {
+        self.from == *host || self.earlier.contains(host)
+    }
 }

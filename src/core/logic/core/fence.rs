@@ -14,6 +14,7 @@ use crate::logic::membership::Membership;
 use crate::logic::operation::Observation;
 use crate::logic::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, place, writes};
 use crate::logic::view::ClusterView;
+use crate::logic::volumes::moves::planned;
 use crate::model::{ContainerState, Held, Hold, HostId, Moment, ReplicaId};
 
 /// How long services may write without contact to a majority.
@@ -208,8 +209,16 @@ fn guard(view: &ClusterView<'_>, seen: &Observation, item: &Desired<'_>) -> Opti
     let revision = view.state.revision(app, &item.assignment.revision)?;
     let written = |group: &Group| writes(revision, &item.deployment, group);
     let groups = groups(revision).into_iter().filter(written);
+    // A move waits for the runs of jobs, so they have to finish here.
+    let is_run =
+        view.plans.get(app).is_some_and(|plan| plan.run(&item.assignment.replica).is_some());
+    let is_awaited = |volume: &String| {
+        is_run
+            && planned(view, app).iter().any(|one| one.spec.name == *volume && one.from == *view.me)
+    };
     groups.fold(None, |known: Option<Guard>, group| {
-        let mut places = group.volumes.keys().filter_map(|volume| place(view, app, volume));
+        let volumes = group.volumes.keys().filter(|volume| !is_awaited(volume));
+        let mut places = volumes.filter_map(|volume| place(view, app, volume));
         let is_elsewhere = places.any(|host| host != view.me);
         Some(Guard {
             is_auto: group.rules.auto || known.is_some_and(|known| known.is_auto),

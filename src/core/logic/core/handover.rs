@@ -62,7 +62,7 @@ impl Core {
         let back = self.state.plans().flat_map(|plan| {
             let all = plan.takeovers.iter();
             all.filter(|(volume, one)| {
-                one.from == self.me && plan.pins.get(*volume) == Some(&self.me)
+                one.supersedes(&self.me) && plan.pins.get(*volume) == Some(&self.me)
             })
         });
         let open = back.filter(|(volume, one)| {

@@ -3,12 +3,15 @@
 //!
 //! Of two plans that were made during a partition, the one with the last takeover of a volume knows where it is.
 
+use std::collections::BTreeSet;
+
 use super::Planner;
 use crate::logic::shares::fencing_left;
 use crate::logic::standby::{Group, groups, successor};
 use crate::logic::targets::Target;
 use crate::logic::volumes::handover::{
-    Handover, is_only_copy_left, is_taken_over, may_be_outdated, never_arrived, outdated,
+    Handover, has_acted_on, is_only_copy_left, is_taken_over, may_be_outdated, never_arrived,
+    outdated,
 };
 use crate::logic::volumes::may_mount;
 use crate::logic::volumes::moves::ordered;
@@ -60,6 +63,7 @@ impl<'a> Planner<'a> {
                     at: self.view.wall().unwrap_or_default(),
                     sequence: self.revision.sequence,
                     moved: false,
+                    earlier: BTreeSet::new(),
                 };
                 self.continue_from(&group, &takeover);
             }
@@ -68,7 +72,12 @@ impl<'a> Planner<'a> {
 
     fn continue_from(&mut self, group: &Group, takeover: &Takeover) {
         for volume in group.volumes.keys() {
-            self.takeovers.insert(volume.clone(), takeover.clone());
+            let earlier = self.takeovers.get(volume).into_iter().flat_map(|last| {
+                let hosts = last.earlier.iter().chain([&last.from]);
+                hosts.filter(|host| !has_acted_on(self.view, volume, host, last))
+            });
+            let earlier = earlier.filter(|host| **host != takeover.host).cloned().collect();
+            self.takeovers.insert(volume.clone(), Takeover { earlier, ..takeover.clone() });
             self.pins.insert(volume.clone(), takeover.host.clone());
         }
     }
@@ -90,7 +99,7 @@ impl<'a> Planner<'a> {
         }
         let is_left = |(data, host): &(String, HostId)| {
             let takeover = self.takeovers.get(data);
-            *host != assignment.host && takeover.is_some_and(|one| one.from == assignment.host)
+            *host != assignment.host && takeover.is_some_and(|one| one.supersedes(&assignment.host))
                 || self.moved_to(data, &assignment.host).is_some()
         };
         let pins = self.pins_for(&assignment.replica, target);

@@ -111,7 +111,7 @@ pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
                 kept.extend(copies.map(|(name, _)| name.clone()));
             }
             // If the new copy has been removed, this one counts again.
-            let is_former = takeover.from == *view.me
+            let is_former = takeover.supersedes(view.me)
                 && plan.pins.get(volume) != Some(view.me)
                 && handover(view, volume, view.me).is_some();
             let spec = revision.volumes.values().find(|spec| spec.name == *volume);

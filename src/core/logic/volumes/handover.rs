@@ -52,7 +52,7 @@ pub fn moved_to<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Opti
 /// a takeover, the plan says so.
 fn recipient<'a>(view: &ClusterView<'a>, volume: &str, host: &HostId) -> Option<&'a HostId> {
     let recorded = view.state.standbys_of(host).and_then(|report| report.handed_over.get(volume));
-    let mut takeovers = new_takeovers(view, volume, host).filter(|(_, one)| one.from == *host);
+    let mut takeovers = new_takeovers(view, volume, host).filter(|(_, one)| one.supersedes(host));
     let planned = takeovers.find_map(|(plan, _)| taken_over_by(view, plan, volume, host));
     let to = planned.or(recorded).filter(|to| view.hosts.contains_key(to))?;
     awaits_takeover(view, volume, host).is_none().then_some(to)
@@ -88,7 +88,17 @@ pub fn awaits_takeover<'a>(
 
 /// Returns true if the new host of a volume has carried out a takeover.
 pub fn is_taken_over(view: &ClusterView<'_>, volume: &str, takeover: &Takeover) -> bool {
-    let done = view.state.standbys_of(&takeover.host).and_then(|report| report.done.get(volume));
+    has_acted_on(view, volume, &takeover.host, takeover)
+}
+
+/// Returns true if a host has done its part of a takeover.
+pub fn has_acted_on(
+    view: &ClusterView<'_>,
+    volume: &str,
+    host: &HostId,
+    takeover: &Takeover,
+) -> bool {
+    let done = view.state.standbys_of(host).and_then(|report| report.done.get(volume));
     done.is_some_and(|done| *done >= takeover.number)
 }
 
@@ -144,9 +154,11 @@ pub fn never_arrived<'a>(
     host: &HostId,
     moves: impl FnOnce() -> Vec<Move>,
 ) -> Option<&'a HostId> {
+    // The news that a takeover is complete can arrive before the host's new list of volumes.
+    let mut takeovers = view.plans.values().filter_map(|plan| plan.takeovers.get(volume));
     let is_partial = view.has_volume(host, &incoming(volume))
         && !view.has_volume(host, volume)
-        && awaits_takeover(view, volume, host).is_none();
+        && !takeovers.any(|one| one.host == *host && !one.moved);
     let is_stuck =
         is_partial && !moves().iter().any(|one| one.spec.name == volume && one.to == *host);
     is_stuck.then(|| view.volume_host(volume)).flatten()
@@ -174,7 +186,8 @@ pub fn may_be_outdated(view: &ClusterView<'_>, host: &HostId) -> bool {
     view.state.standbys_of(host).is_some_and(|report| !report.handed_over.is_empty())
         || volumes.any(|name| destination(name).is_some())
         || taken_over.any(|volume| {
-            new_takeovers(view, volume, host).any(|(_, one)| one.from == *host || one.host == *host)
+            new_takeovers(view, volume, host)
+                .any(|(_, one)| one.supersedes(host) || one.host == *host)
         })
 }
 
