@@ -28,6 +28,7 @@ use self::checkout::Checkout;
 use self::records::{Approval, Followed, Part, Requests, Source};
 use self::repository::Repository;
 use super::audit::Changed;
+use super::clock::wall_millis;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Answer, Request};
@@ -99,8 +100,9 @@ impl<E: Engine> GitDeploys for Agent<E> {
             repository::check_installed().await?;
             let old = known.iter().find(|one| one.app == app);
             changed.old = old.map(|old| old.source.place()).unwrap_or_default();
-            // The time keeps numbers rising after a source was removed and added again.
-            let number = old.map_or(0, Followed::next_number).max(cluster.core.now().wall.0);
+            // The time keeps numbers rising after a source was removed and added again. Each request adds one, so
+            // seconds would be too coarse.
+            let number = old.map_or(0, Followed::next_number).max(wall_millis());
             let (host, by_member) = (cluster.host.clone(), me.is_member());
             Repository::open(&settings, by_member).await?;
             let source = Source { number, host, branch, settings, by_member };

@@ -144,6 +144,26 @@ fn an_app_follows_its_branch_and_shows_drift() {
 }
 
 #[test]
+fn a_source_that_is_added_again_reuses_no_request_number() {
+    inside("git_deploys::a_source_that_is_added_again_reuses_no_request_number", || {
+        let (host, repository) = (cluster(), Repository::new());
+        repository.commit("compose.yaml", &version(1));
+        let add = format!("deploy git {}", repository.path());
+        well(&host.run(&add));
+        for _ in 0..20 {
+            well(&host.run("deploy sync shop --detach"));
+        }
+        well(&host.run("deploy sync shop"));
+        let last = status(&host).handled;
+
+        well(&host.run("deploy rm shop"));
+        well(&host.run(&add));
+
+        assert!(status(&host).handled > last);
+    });
+}
+
+#[test]
 fn sync_waits_for_a_restart_that_followed_the_commit() {
     inside("git_deploys::sync_waits_for_a_restart_that_followed_the_commit", || {
         let (host, repository) = (cluster(), Repository::new());
