@@ -1,4 +1,4 @@
-# Memory that a move and a backup of many small files need, for `bench.sh`. Sourced.
+# Peak memory for moving and backing up a million small files, for `bench.sh`. Sourced.
 # shellcheck shell=bash
 
 readonly FOLDERS=1000 FILES_PER_FOLDER=1000
@@ -14,13 +14,7 @@ for number in range(int(sys.argv[2])):
 PYTHON
 }
 
-# Runs muster on h1, and fails with its output.
-must() { # ARGUMENT…
-  (cd "$WORK/shop" && lab exec h1 "$MUSTER" "$@") >"$WORK/muster.log" 2>&1 ||
-    fail "\`muster $*\` failed: $(tail -n 5 "$WORK/muster.log")"
-}
-
-# Prints the highest peak of the agents since their start, in MB.
+# Prints the peak RSS of the larger agent, in MB.
 agents_peak_mb() {
   local host
   for host in h1 h2; do
@@ -29,10 +23,10 @@ agents_peak_mb() {
   done | sort -g | tail -n 1
 }
 
-# Prints the peak of restic on a host in MB, sampled until a process has ended.
+# Prints the peak RSS of restic on a host in MB, sampled until PID exits.
 restic_peak_mb() { # HOST PID
   while kill -0 "$2" 2>/dev/null; do
-    # Processes end while they are read.
+    # A process may exit before its status is read.
     lab exec "$1" sh -c 'cat /proc/[0-9]*/status 2>/dev/null' || true
     sleep 1
   done | awk '$1 == "Name:" { name = $2 } name == "restic" && $1 == "VmHWM:" && $2 > peak { peak = $2 }
@@ -54,17 +48,17 @@ services:
 volumes:
   data:
 YAML
-  must up
-  must volume mv shop_data h2
+  run_muster up
+  run_muster volume mv shop_data h2
   (($(lab exec h2 find "$(volume_path h2)" -type f | wc -l) == files)) || fail "files are missing on h2"
-  figure "$files files move, peak of an agent" "$(agents_peak_mb)" target 150 MB
+  figure "moving $files files, agent peak RSS" "$(agents_peak_mb)" target 150 MB
 
   echo benchmark >"$WORK/password"
-  must backup set "$WORK/backups" --password-file "$WORK/password"
-  must backup run &
+  run_muster backup set "$WORK/backups" --password-file "$WORK/password"
+  run_muster backup run &
   backup=$!
   restic=$(restic_peak_mb h2 "$backup") || fail "restic did not run on h2"
   wait "$backup"
-  figure "the same after their backup" "$(agents_peak_mb)" target 150 MB
-  figure "their backup, peak of restic" "$restic" target 150 MB
+  figure "after backing them up, agent peak RSS" "$(agents_peak_mb)" target 150 MB
+  figure "backing them up, restic peak RSS" "$restic" target 150 MB
 }

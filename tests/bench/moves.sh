@@ -26,6 +26,12 @@ volume_path() { # HOST
   lab exec "$1" docker volume inspect -f '{{.Mountpoint}}' shop_data
 }
 
+# Runs muster on h1 in the app's folder. On failure, exits with the end of its output.
+run_muster() { # ARGUMENT…
+  (cd "$WORK/shop" && lab exec h1 "$MUSTER" "$@") >"$WORK/muster.log" 2>&1 ||
+    fail "\`muster $*\` failed: $(tail -n 5 "$WORK/muster.log")"
+}
+
 # A database whose volume has the wanted size.
 fill_volume() {
   run_database h1
@@ -74,7 +80,7 @@ services:
 volumes:
   data: {$1}
 YAML
-  (cd "$WORK/shop" && lab exec h1 "$MUSTER" up) >"$WORK/up.log" 2>&1 || fail "\`muster up\` failed: $(tail -n 5 "$WORK/up.log")"
+  run_muster up
 }
 
 # The same as `move_by_hand`.
@@ -86,7 +92,7 @@ move_by_muster() {
   writer=$!
   await 20 test -s "$WORK/rows" || fail "the database takes no rows"
   began=$(now_ms)
-  lab exec h1 "$MUSTER" volume mv shop_data h2 >"$WORK/mv.log" 2>&1 || fail "\`muster volume mv\` failed: $(tail -n 5 "$WORK/mv.log")"
+  run_muster volume mv shop_data h2
   TOOK=$(($(now_ms) - began))
   await 20 has_rows_since "$((began + TOOK))" || fail "the database takes no rows on h2"
   kill "$writer"
