@@ -100,8 +100,8 @@ impl<E: Engine> GitDeploys for Agent<E> {
             repository::check_installed().await?;
             let old = known.iter().find(|one| one.app == app);
             changed.old = old.map(|old| old.source.place()).unwrap_or_default();
-            // The time keeps numbers rising after a source was removed and added again. Each request adds one, so
-            // seconds would be too coarse.
+            // Seeding from the clock keeps numbers increasing when a source is removed and re-added. Each request
+            // increments the number, so a burst could outrun a clock in seconds.
             let number = old.map_or(0, Followed::next_number).max(wall_millis());
             let (host, by_member) = (cluster.host.clone(), me.is_member());
             Repository::open(&settings, by_member).await?;

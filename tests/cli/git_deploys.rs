@@ -144,8 +144,8 @@ fn an_app_follows_its_branch_and_shows_drift() {
 }
 
 #[test]
-fn a_source_that_is_added_again_reuses_no_request_number() {
-    inside("git_deploys::a_source_that_is_added_again_reuses_no_request_number", || {
+fn request_numbers_increase_after_a_source_is_re_added() {
+    inside("git_deploys::request_numbers_increase_after_a_source_is_re_added", || {
         let (host, repository) = (cluster(), Repository::new());
         repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {}", repository.path());
