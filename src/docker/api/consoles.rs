@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::containers::inspect;
 use super::error::absent_is_none;
-use super::exec::{create, inspect_exec, options, signal};
+use super::exec::{await_start, create, inspect_exec, options, signal};
 use super::hijack::{Held, Hijacked, Output, Waiting, hijack};
 use super::session::{ASK_LIMIT, Link, START_LIMIT};
 use crate::stream::generate;
@@ -34,7 +34,7 @@ const DETACH_KEYS: &str =
 
 type Sender = mpsc::Sender<Result<Said, EngineError>>;
 
-/// Runs an interactive command in a running container.
+/// Runs an interactive command in a running container. Returns once it has started.
 pub(super) async fn open(
     link: &Arc<Link>,
     id: &str,
@@ -54,6 +54,8 @@ pub(super) async fn open(
     let body = json!({ "Detach": false, "Tty": terminal, "ConsoleSize": size });
     let path = format!("/exec/{made}/start");
     let way = hijack(link, &action, &path, body.to_string().into()).await?;
+    // Docker responds before it starts the command, and fails it if the container is paused in between.
+    await_start(link, &action, &made).await;
     let of = ConsoleOf::Command { container: id.to_owned(), exec: made.clone() };
     let link = Arc::clone(link);
     Ok(console(of, terminal, way, move |from, sender| async move {

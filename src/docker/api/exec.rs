@@ -13,7 +13,7 @@ use super::session::{ASK_LIMIT, Link};
 use crate::{EngineError, Exec, ExecEnd, OUTPUT_MAX};
 use muster_core::model::Hook;
 
-/// Polling interval for a command that has closed its outputs but has not exited.
+/// Polling interval for a command that is starting, or has closed its outputs but has not exited.
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(link: &Link, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
@@ -95,6 +95,23 @@ pub(super) async fn inspect_exec(
     link.call(action, ASK_LIMIT, |docker| async move { docker.inspect_exec(exec).await }).await
 }
 
+/// Waits until a command has a process or an exit code. Returns `None` if the engine does not tell in time.
+pub(super) async fn await_start(
+    link: &Link,
+    action: &str,
+    exec: &str,
+) -> Option<ExecInspectResponse> {
+    let deadline = Instant::now() + ASK_LIMIT;
+    while Instant::now() < deadline {
+        let told = inspect_exec(link, action, exec).await.ok()?;
+        if told.exit_code.is_some() || told.pid.is_some_and(|pid| pid != 0) {
+            return Some(told);
+        }
+        sleep(PAUSE).await;
+    }
+    None
+}
+
 /// Kills a command that has timed out.
 async fn too_late(
     link: &Link,
@@ -103,14 +120,8 @@ async fn too_late(
     limit: Duration,
 ) -> EngineError {
     // A busy engine may still be starting it. Until then, it has no process to kill.
-    let deadline = Instant::now() + ASK_LIMIT;
-    while let Ok(told) = inspect_exec(link, action, exec).await {
-        let is_starting = told.exit_code.is_none() && told.pid.is_none_or(|pid| pid == 0);
-        if !is_starting || Instant::now() >= deadline {
-            signal(&told, id, &[Signal::KILL]);
-            break;
-        }
-        sleep(PAUSE).await;
+    if let Some(told) = await_start(link, action, exec).await {
+        signal(&told, id, &[Signal::KILL]);
     }
     EngineError::TimedOut { action: action.to_owned(), limit }
 }

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use muster::docker::Engine;
+use futures_util::TryStreamExt;
 use muster::docker::api::DockerApi;
 use muster::docker::contract::{Base, Programs, run_all};
+use muster::docker::{Engine, Program, Said};
+use muster::model::Hook;
 
 use crate::support::{Cluster, LATER, Lab, SOON, Slot, wait_for};
 
@@ -98,6 +100,27 @@ fn a_container_continues_after_a_pause_while_commands_start_in_it() {
         assert_eq!(lab.docker("h1", &["inspect", "-f", "{{.State.Status}}", "busy"]), "paused");
         runtime.block_on(engine.pause("busy", false)).expect("it continues");
     }
+}
+
+/// Agents let the pause for a standby copy begin as soon as `open` has returned.
+#[test]
+fn a_container_can_be_paused_right_after_an_exec() {
+    let lab = Lab::start(1);
+    lab.load("h1", &["busybox:1"]);
+    lab.docker("h1", &["run", "-d", "--name", "idle", "busybox:1", "sleep", "1d"]);
+    let (root, socket) = lab.docker_socket("h1");
+    let engine = DockerApi::connect_below(&root, &socket).expect("it is a unix socket");
+    let hook = Hook { command: vec!["true".to_owned()], ..Hook::default() };
+    let program = Program { hook, terminal: None };
+    tokio::runtime::Runtime::new().expect("there are threads").block_on(async {
+        for _ in 0..20 {
+            let console = engine.open("idle", &program).await.expect("it starts");
+            engine.pause("idle", true).await.expect("it is paused");
+            engine.pause("idle", false).await.expect("it continues");
+            let said: Vec<Said> = console.output.try_collect().await.expect("it ends");
+            assert_eq!(said, [Said::Ended(0)]);
+        }
+    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
 
 pub(crate) const DATABASE: &str = "services:
   db:
@@ -23,14 +23,13 @@ pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {
     exec_in_db(cluster, folder, &["psql", "-AtqU", "postgres", "-c", text])
 }
 
-/// Runs a program in the service `db`. It fails if an update of the standby copy pauses the container just as it starts.
+/// Runs a program in the service `db`, once that has started.
 #[track_caller]
 pub(crate) fn exec_in_db(cluster: &Cluster, folder: &Path, command: &[&str]) -> String {
     let mut last = None;
-    wait_for("the container is not paused", SOON, || {
+    wait_for("the service has started", SOON, || {
         let ended = cluster.muster_in("h1", folder, &[&["exec", "-T", "db"], command].concat());
-        let Ended { stdout, stderr, .. } = last.insert(ended);
-        !stdout.contains("paused") && !stderr.contains("is starting")
+        !last.insert(ended).stderr.contains("is starting")
     });
     last.expect("it was awaited").success()
 }
