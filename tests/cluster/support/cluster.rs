@@ -148,6 +148,19 @@ impl Cluster {
         self.labelled(host, &format!("{SERVICE_LABEL}={service}"))
     }
 
+    /// Runs a script in the container of a service with `docker exec`, which does not wait while the update of a standby
+    /// copy pauses the container.
+    #[track_caller]
+    pub(crate) fn docker_exec(&self, host: &str, service: &str, script: &str) -> String {
+        let id = self.containers(host, service).remove(0);
+        let mut last = None;
+        wait_for("the container is not paused", SOON, || {
+            let ended = last.insert(self.exec(host, &["docker", "exec", &id, "sh", "-c", script]));
+            ended.code == 0 || !format!("{}{}", ended.stdout, ended.stderr).contains("paused")
+        });
+        last.expect("it was awaited").success()
+    }
+
     /// Running containers of a Service by host, by Docker; hosts without one are left out.
     #[track_caller]
     pub(crate) fn spread(&self, hosts: &[&str], service: &str) -> BTreeMap<String, usize> {

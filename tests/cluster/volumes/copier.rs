@@ -35,10 +35,8 @@ fn long_paths_holes_and_replaced_files_reach_a_standby_copy_and_move() {
     let folder = cluster.compose("shop", FILES);
     cluster.muster_in("h1", &folder, &["up"]).success();
     let [first, second] = cluster.sides_of("files");
-    let run = |host: &str, line: &str| {
-        let id = cluster.containers(host, "files").remove(0);
-        cluster.docker(host, &["exec", &id, "sh", "-c", &format!("{PRELUDE}; {line}")])
-    };
+    let run =
+        |host: &str, line: &str| cluster.docker_exec(host, "files", &format!("{PRELUDE}; {line}"));
     let await_version = |version: &str| {
         let path = "/var/lib/docker/volumes/shop_data.standby/_data/shop_data/current/version";
         let found = || cluster.exec(&second, &["cat", path]).stdout;

@@ -126,10 +126,7 @@ fn a_copy_stays_usable_when_its_update_is_interrupted() {
     let ended = cluster.muster_in("h1", &folder, &["up"]);
     assert!(ended.code == 0 && ended.stderr.contains("muster volume promote"), "{ended:?}");
     let [lost, here] = cluster.sides_of("files");
-    let run = |host: &str, line: &str| {
-        let id = cluster.containers(host, "files").remove(0);
-        cluster.docker(host, &["exec", &id, "sh", "-c", line])
-    };
+    let run = |host: &str, line: &str| cluster.docker_exec(host, "files", line);
     run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=60");
     await_round(&cluster, &[&here]);
     measure(&cluster, &here, || {
