@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -17,6 +17,12 @@ use serde::{Deserialize, Serialize};
 use crate::attributes::is_recent;
 use crate::files::{cannot, existing};
 use crate::wire::{self, HASH};
+
+/// Bytes that are reserved for a list of fingerprints; only those in use take memory. glibc returns allocations of this
+/// size to the kernel. It keeps smaller ones for the thread that freed them, and each pass may run on another thread.
+const RESERVED: usize = 32 << 20;
+
+type Fingerprint = [u8; HASH];
 
 /// Identifies one version of a file of the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +46,7 @@ impl Stamp {
         earlier.settled && (self.inode, self.ctime) == (earlier.inode, earlier.ctime)
     }
 
-    fn fingerprint(self, copy: &Metadata) -> [u8; HASH] {
+    fn fingerprint(self, copy: &Metadata) -> Fingerprint {
         let (seconds, nanoseconds) = self.ctime;
         let times = [seconds, nanoseconds, copy.ctime(), copy.ctime_nsec()].map(i64::to_le_bytes);
         let inodes = [self.inode, copy.ino()].map(u64::to_le_bytes);
@@ -55,7 +61,9 @@ pub(crate) struct Index {
     /// Sorted fingerprints from the last pass, as they are in the file.
     known: Vec<u8>,
     /// Fingerprints from this pass.
-    next: BTreeSet<[u8; HASH]>,
+    next: Vec<Fingerprint>,
+    /// Fingerprints of files before and after they got another name, in order.
+    linked: Vec<(Fingerprint, Fingerprint)>,
 }
 
 impl Index {
@@ -64,8 +72,10 @@ impl Index {
         let mut name = OsString::from(".");
         name.extend([copy.file_name().unwrap_or_default(), ".muster-index".as_ref()]);
         let path = copy.with_file_name(name);
-        let known = existing(fs::read(&path)).map_err(cannot("read", &path))?;
-        Ok(Self { known: known.unwrap_or_default(), next: BTreeSet::new(), path })
+        let mut known = Vec::with_capacity(RESERVED);
+        let read = File::open(&path).and_then(|mut file| file.read_to_end(&mut known));
+        existing(read).map_err(cannot("read", &path))?;
+        Ok(Self { known, next: Vec::with_capacity(RESERVED / HASH), linked: Vec::new(), path })
     }
 
     /// Returns true if the last pass left this file as a copy of this version.
@@ -76,28 +86,31 @@ impl Index {
     /// Notes that a file has the content and attributes of this version.
     pub(crate) fn add(&mut self, stamp: Stamp, copy: &Metadata) {
         if stamp.settled {
-            self.next.insert(stamp.fingerprint(copy));
+            self.next.push(stamp.fingerprint(copy));
         }
     }
 
     /// Keeps a file in the index after it got another name, which changes its ctime.
     pub(crate) fn renew(&mut self, stamp: Stamp, before: &Metadata, after: &Metadata) {
-        if self.next.remove(&stamp.fingerprint(before)) {
-            self.add(stamp, after);
-        }
+        self.linked.push((stamp.fingerprint(before), stamp.fingerprint(after)));
     }
 
     /// Replaces the file. The copy must be on the disk first.
-    pub(crate) fn save(self) -> io::Result<()> {
-        if self.next.iter().eq(self.known.as_chunks::<HASH>().0) {
+    pub(crate) fn save(mut self) -> io::Result<()> {
+        self.next.sort_unstable();
+        let mut renewed = BTreeSet::new();
+        for (before, after) in &self.linked {
+            if renewed.remove(before) || self.next.binary_search(before).is_ok() {
+                renewed.insert(*after);
+            }
+        }
+        self.next.extend(renewed);
+        self.next.sort_unstable();
+        self.next.dedup();
+        if self.next.as_flattened() == self.known {
             return Ok(());
         }
-        let written = File::create(&self.path).and_then(|file| {
-            let mut file = BufWriter::new(file);
-            self.next.iter().try_for_each(|fingerprint| file.write_all(fingerprint))?;
-            file.flush()
-        });
-        match written {
+        match fs::write(&self.path, self.next.as_flattened()) {
             // The copy is complete, and a takeover must not fail for lack of a cache.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
             written => written.map_err(cannot("write", &self.path)),

@@ -339,6 +339,8 @@ impl<'r, E: Engine> Restic<'r, E> {
             command: Some(call.arguments.clone()),
             environment: BTreeMap::from([
                 ("RESTIC_CACHE_DIR".to_owned(), CACHE.to_owned()),
+                // More frequent garbage collection, because restic's memory grows with the number of files.
+                ("GOGC".to_owned(), "20".to_owned()),
                 // Status lines per second.
                 ("RESTIC_PROGRESS_FPS".to_owned(), "0.5".to_owned()),
             ]),
