@@ -53,8 +53,9 @@ pub(super) fn find(root: &Path, offers: &Offers) -> Vec<HostDevice> {
 fn nvidia(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostDevice> {
     let has_driver =
         offers.runtimes.contains("nvidia") || HOOKS.iter().any(|hook| root.join(hook).exists());
-    let mut found: Vec<(u32, HostDevice)> = Vec::new();
-    for folder in entries(&root.join(NVIDIA)) {
+    let mut found = Vec::new();
+    // NVIDIA's tools number GPUs in the order of their PCI addresses. Minor numbers can have another one.
+    for (index, folder) in entries(&root.join(NVIDIA)).into_iter().enumerate() {
         let Ok(text) = fs::read_to_string(folder.join("information")) else { continue };
         let lines = text.lines().filter_map(|line| line.split_once(':'));
         let about: BTreeMap<&str, &str> =
@@ -66,7 +67,7 @@ fn nvidia(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostD
         }
         let bus = folder.file_name().map(|name| name.to_string_lossy().into_owned());
         let uuid = about.get("GPU UUID").filter(|uuid| uuid.starts_with("GPU-"));
-        let number = minor.to_string();
+        let number = index.to_string();
         let id = uuid.map_or_else(|| number.clone(), |uuid| (*uuid).to_owned());
         let in_cdi = |word: &str| Some(format!("nvidia.com/gpu={word}"));
         let in_cdi = [in_cdi(&id), in_cdi(&number)].into_iter().flatten();
@@ -83,18 +84,16 @@ fn nvidia(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostD
             }
         };
         let names = [number].into_iter().chain(bus).chain(in_cdi).filter(|name| *name != id);
-        let device = HostDevice {
+        found.push(HostDevice {
             names: names.collect(),
             driver: "nvidia".to_owned(),
             class: "gpu".to_owned(),
             model: about.get("Model").map(|model| (*model).to_owned()),
             by,
             id,
-        };
-        found.push((minor, device));
+        });
     }
-    found.sort_by_key(|(minor, _)| *minor);
-    found.into_iter().map(|(_, device)| device).collect()
+    found
 }
 
 /// Returns AMD and Intel GPUs: render nodes with the other nodes of the same device.

@@ -77,6 +77,16 @@ fn nvidia_s_gpus_are_found_where_docker_can_hand_them_over() {
 }
 
 #[test]
+fn gpu_indexes_follow_pci_addresses() {
+    let root = two_nvidia();
+    let gpus = root.path().join(NVIDIA);
+    fs::rename(gpus.join("0000:00:00.0"), gpus.join("0000:a1:00.0")).unwrap();
+    let found = find(root.path(), &with_runtime());
+    assert_eq!(ids(&found), ["GPU-1f8b", "GPU-0f8b"]);
+    assert!(found[0].is_called("0") && found[1].is_called("1"));
+}
+
+#[test]
 fn a_gpu_whose_node_is_gone_is_not_there() {
     let root = two_nvidia();
     fs::remove_file(root.path().join("dev/nvidia0")).unwrap();
