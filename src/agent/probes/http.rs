@@ -9,7 +9,9 @@ use tokio::net::TcpStream;
 use super::words;
 
 /// Maximum length of the status line in bytes.
-pub(super) const LINE_MAX: usize = 1024;
+const LINE_MAX: usize = 1024;
+/// Maximum length of all interim responses in bytes.
+const INTERIM_MAX: usize = 64 << 10;
 
 /// Host and path of the request.
 #[derive(Debug, Clone)]
@@ -44,7 +46,7 @@ pub(super) async fn status(get: &Get) -> Result<u16, String> {
     stream.write_all(get.text().as_bytes()).await.map_err(|error| words(&error))?;
     let mut read = Vec::with_capacity(LINE_MAX);
     loop {
-        if let Some(status) = first_line(&read)? {
+        if let Some(status) = final_status(&read)? {
             return Ok(status);
         }
         let n = stream.read_buf(&mut read).await.map_err(|error| words(&error))?;
@@ -54,8 +56,32 @@ pub(super) async fn status(get: &Get) -> Result<u16, String> {
     }
 }
 
+/// Returns the status of the final response once it has arrived. Skips interim ones, such as `103 Early Hints`.
+pub(super) fn final_status(read: &[u8]) -> Result<Option<u16>, String> {
+    let mut rest = read;
+    loop {
+        let status = first_line(rest)?;
+        if !matches!(status, Some(100 | 102..200)) {
+            return Ok(status);
+        }
+        let mut lines = rest.split_inclusive(|byte| *byte == b'\n');
+        let mut length = 0;
+        let is_complete = lines.any(|line| {
+            length += line.len();
+            matches!(line, b"\r\n" | b"\n")
+        });
+        rest = &rest[length..];
+        if read.len() - rest.len() > INTERIM_MAX {
+            return Err("the interim responses are too long".to_owned());
+        }
+        if !is_complete {
+            return Ok(None);
+        }
+    }
+}
+
 /// Returns the status once the first line is complete.
-pub(super) fn first_line(read: &[u8]) -> Result<Option<u16>, String> {
+fn first_line(read: &[u8]) -> Result<Option<u16>, String> {
     let foreign = || "the response is not HTTP".to_owned();
     let Some(end) = read.iter().position(|byte| *byte == b'\n') else {
         return if read.len() >= LINE_MAX { Err(foreign()) } else { Ok(None) };

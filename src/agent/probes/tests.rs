@@ -58,7 +58,9 @@ fn said(answer: Answer) -> String {
 
 #[tokio::test]
 async fn an_answer_is_judged_by_its_status() {
-    let cases: [(&[u8], &str); 6] = [
+    let cases: [(&[u8], &str); 8] = [
+        (b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\nHTTP/1.1 200 OK\r\n", "good"),
+        (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103\n\nHTTP/1.1 500\r\n", "status 500"),
         (b"HTTP/1.1 200 OK\r\n\r\n", "good"),
         (b"HTTP/1.0 204\r\n", "good"),
         (b"HTTP/1.1 503 Busy\r\n\r\n", "status 503"),

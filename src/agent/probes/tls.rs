@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::http::{Get, first_line};
+use super::http::{Get, final_status};
 use super::words;
 use crate::ingress::anybody;
 
@@ -30,7 +30,7 @@ pub(super) async fn status(get: &Get) -> Result<u16, String> {
             tls.write_tls(&mut out).map_err(|error| words(&error))?;
         }
         stream.write_all(&out).await.map_err(|error| words(&error))?;
-        if let Some(status) = first_line(&read)? {
+        if let Some(status) = final_status(&read)? {
             return Ok(status);
         }
         let n = stream.read(&mut piece).await.map_err(|error| words(&error))?;
