@@ -11,6 +11,11 @@ use super::INGRESS_COMMAND;
 use super::sockets::{is_free, is_unknown};
 use muster_core::model::Protocol;
 
+pub(super) const DNS_PORT: u16 = 53;
+/// Addresses of systemd-resolved's stub resolver. A port 53 that is published on all addresses leaves them alone.
+pub(super) const STUBS: [Ipv4Addr; 2] =
+    [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
+
 /// Socket states in `/proc/net`: a listening TCP socket, and an unconnected UDP socket.
 const LISTENS: &str = "0A";
 const UNCONNECTED: &str = "07";
@@ -40,9 +45,9 @@ pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
     if known.len() > KNOWN_SOCKETS_MAX {
         known.clear();
     }
-    sockets_at(protocol, address).into_iter().any(|(_, inode)| {
+    sockets_at(protocol, address).into_iter().any(|(local, inode)| {
         let link = format!("socket:[{inode}]");
-        if has_open(Path::new("/proc/self/fd"), &link) {
+        if is_spared_stub(local, address) || has_open(Path::new("/proc/self/fd"), &link) {
             return false;
         }
         if let Some(is_foreign) = known.get(&inode) {
@@ -52,6 +57,16 @@ pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
         known.extend(found.map(|is_foreign| (inode, is_foreign)));
         found == Some(true)
     })
+}
+
+/// Returns true if a port that is published at `address` leaves a socket at `local` alone.
+fn is_spared_stub(local: IpAddr, address: SocketAddr) -> bool {
+    is_wildcard_dns(address) && STUBS.iter().any(|stub| local == *stub)
+}
+
+/// Returns true for port 53 on all IPv4 addresses.
+pub(super) fn is_wildcard_dns(address: SocketAddr) -> bool {
+    address == SocketAddr::from((Ipv4Addr::UNSPECIFIED, DNS_PORT))
 }
 
 /// Returns whether a socket belongs to another program than muster. `None` if no local process has it: it belongs to
@@ -94,18 +109,22 @@ fn sockets_at(protocol: Protocol, address: SocketAddr) -> Vec<(IpAddr, String)> 
     found
 }
 
-/// Describes the program that listens there. Returns `None` for our own resolver, which uses an address on which no
-/// port is published, for our own relay, which only uses IPv6, and for the ingress, which gives way.
+/// Describes the program that listens there. Returns `None` for our own resolver and systemd's, which use addresses on
+/// which no port is published, for our own relay, which only uses IPv6, and for the ingress, which gives way.
 fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
     let mut words = "another program".to_owned();
-    let mut is_own = false;
+    let mut is_harmless = false;
     for (local, inode) in sockets_at(protocol, address) {
+        if is_spared_stub(local, address) {
+            is_harmless = true;
+            continue;
+        }
         let Some(pid) = process_with(&format!("socket:[{inode}]")) else { return Some(words) };
         let is_ours = pid == std::process::id();
         let everywhere = address.ip() == Ipv4Addr::UNSPECIFIED;
         let is_relay = address.is_ipv4() && local.is_ipv6();
         if is_ours && (everywhere && !local.is_unspecified() || is_relay) || is_ingress(pid) {
-            is_own = true;
+            is_harmless = true;
             continue;
         }
         if let Ok(name) = fs::read_to_string(format!("/proc/{pid}/comm")) {
@@ -113,7 +132,7 @@ fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
         }
         return Some(words);
     }
-    (!is_own).then_some(words)
+    (!is_harmless).then_some(words)
 }
 
 /// Parses a line of the kernel's socket list. Returns address and inode if the socket conflicts with `address`.

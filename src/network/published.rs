@@ -45,6 +45,10 @@ impl Holder {
                 continue;
             }
             let (protocol, address) = place;
+            // Reserving it would keep our resolver and systemd's from listening on their addresses.
+            if listeners::is_wildcard_dns(address) && !listeners::has_other(protocol, address) {
+                continue;
+            }
             match hold(place) {
                 Ok(held) => {
                     self.held.insert(place, held);

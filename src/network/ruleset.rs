@@ -31,6 +31,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use super::listeners::{DNS_PORT, STUBS};
 use super::nft::TABLE;
 use super::senders::{self, Joined};
 use super::spread::{port_rules, service_rules};
@@ -205,6 +206,7 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
         None,
         &[
             "ip daddr . meta l4proto . th dport vmap @port_chains_at".to_owned(),
+            format!("{} return", to_stub()),
             "meta l4proto . th dport vmap @port_chains_any".to_owned(),
         ],
     );
@@ -376,12 +378,19 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
     let any = format!("ct state new ip daddr != {resolver} meta l4proto . th dport");
     let input = [
         refusals::rule(),
+        format!("{} accept", to_stub()),
         format!("{at} @served_at drop"),
         format!("{any} @served_any drop"),
         format!("{at} @refused_at jump refuse_connection"),
         format!("{any} @refused_any jump refuse_connection"),
     ];
     table.chain("filter_input", Some("type filter hook input priority -10"), &input);
+}
+
+/// Matches queries to systemd-resolved.
+fn to_stub() -> String {
+    let [first, second] = STUBS;
+    format!("ip daddr {{ {first}, {second} }} meta l4proto {{ tcp, udp }} th dport {DNS_PORT}")
 }
 
 fn service_chain(address: Ipv4Addr) -> String {
