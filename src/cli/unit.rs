@@ -11,12 +11,8 @@ use super::agent::{Format, RunArgs};
 use super::errors::CliError;
 use crate::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoice};
 
-/// Folder of the default state key.
-const KEYS: &str = "/etc/muster";
-
-/// Returns the unit of an agent with these options. Stricter protection is impossible, because the
-/// agent changes kernel settings, loads a module, thaws containers, looks up the owners of ports, and copies setuid and
-/// setgid files.
+/// Returns the unit of an agent with these options. It has no sandbox: the agent controls Docker, so none could confine
+/// it, and it would hide folders from it and break the programs of users that it runs.
 ///
 /// # Errors
 ///
@@ -31,15 +27,13 @@ pub(super) fn unit(program: &Path, agent: &RunArgs, socket: &Path) -> Result<Str
         .hint("move the program, for example to `/usr/local/bin/muster`"));
     }
     let state = match agent.data_dir == Path::new(DEFAULT_DATA_DIR) {
-        // The state key is in `/etc/muster`, which `ProtectSystem=full` would make read-only.
         true => {
             "StateDirectory=muster\nStateDirectoryMode=0700\nConfigurationDirectory=muster\n\
-             ConfigurationDirectoryMode=0700\nReadWritePaths=-/etc/muster\n"
+             ConfigurationDirectoryMode=0700\n"
         }
         false => "",
     };
-    let (command, protection) =
-        (command(program, agent, socket), protection(program, agent, socket));
+    let command = command(program, agent, socket);
     Ok(format!(
         "\
 # Written by `muster agent install`.
@@ -54,6 +48,8 @@ StartLimitIntervalSec=0
 Type=notify
 NotifyAccess=main
 ExecStart={command}
+# Sets HOME for the programs that the agent runs.
+User=root
 Restart=always
 RestartSec=1
 # A stuck agent is started anew; containers are Docker's and go on.
@@ -63,44 +59,13 @@ TimeoutStartSec=120
 TimeoutStopSec=15
 LimitNOFILE=65536
 OOMScoreAdjust=-500
-{state}{protection}ProtectHostname=yes
-NoNewPrivileges=yes
-LockPersonality=yes
-MemoryDenyWriteExecute=yes
+{state}LockPersonality=yes
 RestrictRealtime=yes
-RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
-SystemCallArchitectures=native
 
 [Install]
 WantedBy=multi-user.target
 "
     ))
-}
-
-/// Returns the protection of folders that the agent does not use.
-fn protection(program: &Path, agent: &RunArgs, socket: &Path) -> String {
-    let is_usual = agent.data_dir == Path::new(DEFAULT_DATA_DIR);
-    let key = match key(agent) {
-        // The unit makes this folder writable.
-        StateKeyChoice::File(key) if !(is_usual && key.starts_with(KEYS)) => Some(absolute(&key)),
-        StateKeyChoice::File(_) | StateKeyChoice::Default | StateKeyChoice::None => None,
-    };
-    let written: Vec<PathBuf> =
-        [absolute(&agent.data_dir), absolute(socket)].into_iter().chain(key).collect();
-    let docker = agent.docker.as_deref().and_then(|docker| docker.strip_prefix("unix://"));
-    let used = written.iter().map(PathBuf::as_path).chain([program]).chain(docker.map(Path::new));
-    let is_below = |path: &Path, folders: &[&str]| folders.iter().any(|one| path.starts_with(one));
-    let writes = |folders: &[&str]| written.iter().any(|path| is_below(path, folders));
-    let lines = [
-        // `muster doctor --fix` stores kernel settings.
-        (
-            "ProtectSystem=full\nReadWritePaths=-/etc/sysctl.d\n",
-            !writes(&["/usr", "/boot", "/efi", "/etc"]),
-        ),
-        ("ProtectHome=read-only\n", !writes(&["/home", "/root", "/run/user"])),
-        ("PrivateTmp=yes\n", !used.into_iter().any(|path| is_below(path, &["/tmp", "/var/tmp"]))),
-    ];
-    lines.into_iter().filter(|(_, is_possible)| *is_possible).map(|(line, _)| line).collect()
 }
 
 /// Returns the command line of the agent without default options.
@@ -324,24 +289,5 @@ mod tests {
             let said = String::from_utf8_lossy(&ended.stderr);
             assert!(ended.status.success() && said.is_empty(), "{program}: {said}");
         }
-    }
-
-    #[test]
-    fn folders_that_the_agent_needs_are_not_protected() {
-        let check = |options: &str, missing: &[&str]| {
-            let words = format!("muster agent {options}");
-            let (agent, _) =
-                parsed(&words.split_whitespace().map(OsString::from).collect::<Vec<_>>());
-            let unit =
-                unit(Path::new("/usr/bin/muster"), &agent, Path::new(DEFAULT_SOCKET)).unwrap();
-            for line in ["ProtectSystem=full", "ProtectHome=read-only", "PrivateTmp=yes"] {
-                let is_there = unit.lines().any(|one| one == line);
-                assert_eq!(is_there, !missing.contains(&line), "{options}: {line}");
-            }
-        };
-        check("--data-dir /srv/muster", &[]);
-        check("--data-dir /home/muster", &["ProtectHome=read-only"]);
-        check("--data-dir /srv/muster --state-key /etc/key", &["ProtectSystem=full"]);
-        check("--data-dir /srv/muster --docker unix:///tmp/docker.sock", &["PrivateTmp=yes"]);
     }
 }
