@@ -13,7 +13,7 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
 
-use super::forward::{self, Family};
+use super::iptables::{self, Family};
 use super::netlink::{failed, with_handle};
 use super::routes::{self, Kind, PROTOCOL, REPLIES};
 use super::{NetworkError, clients, device, nft, sysctl};
@@ -47,7 +47,7 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
     if !has_ipv6() || with_handle(|handle| async move { ours(&handle).await }).await?.is_empty() {
         return Ok(());
     }
-    forward::remove(Family::Ipv6).await?;
+    iptables::remove(Family::Ipv6).await?;
     nft::remove(nft::IPV6).await?;
     with_handle(|handle| async move {
         clients::remove_rule(&handle, IpVersion::V6).await?;

@@ -3,8 +3,8 @@
 //!
 //! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with [`spread`] for
 //! load balancing, [`senders`] for containers on several networks and [`guard`] for packets from the wrong place), and
-//! [`nft`] applies them. [`clients`] preserves the address of clients outside the cluster. [`forward`] handles
-//! firewalls that drop forwarded packets. [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`]
+//! [`nft`] applies them. [`clients`] preserves the address of clients outside the cluster. [`iptables`] and
+//! [`firewalld`] handle other firewalls. [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`]
 //! reserves published ports, and [`listeners`] finds out which program uses one (both use [`sockets`]). [`ipv6`] sets
 //! up IPv6 for containers, and [`relay`] handles the other IPv6 connections. [`conntrack`] deletes entries for removed
 //! endpoints, and [`refusals`] lets clients retry another endpoint. [`counters`] counts connections. [`mod@probe`]
@@ -18,8 +18,9 @@ mod clients;
 mod conntrack;
 mod counters;
 mod device;
-mod forward;
+mod firewalld;
 mod guard;
+mod iptables;
 mod ipv6;
 mod listeners;
 mod local;
@@ -180,19 +181,35 @@ pub fn addresses_held(addresses: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
     addresses.iter().copied().filter(is_held).collect()
 }
 
+/// Returns true if a container is attached to one of muster's bridges.
+///
+/// # Errors
+/// If the devices cannot be listed.
+pub fn has_containers() -> io::Result<bool> {
+    for device in std::fs::read_dir("/sys/class/net")? {
+        let device = device?;
+        let is_ours = device.file_name().to_string_lossy().starts_with(BRIDGE_PREFIX);
+        if is_ours && std::fs::read_dir(device.path().join("brif"))?.next().is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Deletes all rules, routes and devices of muster. For a host that leaves the cluster; stop the tasks of [`start`]
 /// first, as they would restore everything. Safe to call if nothing exists.
 ///
 /// # Errors
 /// The first failure. The remaining steps are tried anyway.
 pub async fn remove_all() -> Result<(), NetworkError> {
-    let forwarding = forward::remove(forward::Family::Ipv4).await;
+    let chains = iptables::remove(iptables::Family::Ipv4).await;
+    let zone = firewalld::remove().await;
     let ipv6 = ipv6::remove().await;
     let table = nft::remove(nft::TABLE).await;
     let counters = nft::remove(nft::COUNTERS).await;
     let clients = clients::remove().await;
     let links = device::remove().await;
-    forwarding.and(ipv6).and(table).and(counters).and(clients).and(links)
+    chains.and(zone).and(ipv6).and(table).and(counters).and(clients).and(links)
 }
 
 /// A problem with the network of this host.

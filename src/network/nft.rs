@@ -105,6 +105,10 @@ impl Listing {
         Self(ordered)
     }
 
+    pub(super) fn contains(&self, text: &str) -> bool {
+        self.0.contains(text)
+    }
+
     /// Returns the number of rules in the table: all lines in chains except for braces and hook declarations.
     pub(super) fn n_rules(&self) -> usize {
         let mut in_chain = false;

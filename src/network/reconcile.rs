@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::step::{Attempt, Step};
 use super::device::{self, Link};
-use super::forward::{Family, Forwarding};
+use super::firewalld::Zone;
+use super::iptables::{Chains, Family};
 use super::netlink::with_handle;
 use super::nft::{self, Listing};
 use super::published::{Holder, is_taken};
@@ -91,7 +92,8 @@ struct Network {
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
     /// Bridges for containers that muster does not manage.
     docker_bridges: BTreeSet<String>,
-    forwarding: Forwarding,
+    chains: Chains,
+    zone: Zone,
     dual_stack: DualStack,
     holder: Holder,
     relays: Relays,
@@ -149,7 +151,10 @@ impl Network {
         let counting = self.counters.attempt(counting).await;
         self.keep(counting);
 
-        let firewall = self.forwarding.ensure(&intent, Family::Ipv4);
+        let firewall = async {
+            let zone = if self.tunnels.is_some() { self.zone.ensure().await } else { Ok(()) };
+            self.chains.ensure(&intent, Family::Ipv4).await.and(zone)
+        };
         let firewall = self.firewall.attempt(firewall).await;
         self.keep(firewall);
 
@@ -212,7 +217,7 @@ impl Network {
 #[derive(Default)]
 struct DualStack {
     table: Option<InPlace>,
-    forwarding: Forwarding,
+    chains: Chains,
     /// Whether it is known that nothing is set up.
     is_removed: bool,
 }
@@ -235,7 +240,7 @@ impl DualStack {
         // The rules come first, because they keep networks apart.
         let wanted = ipv6::rules::ruleset(intent, bridged, docker_bridges);
         Rules { table: &mut self.table }.ensure(wanted).await?;
-        self.forwarding.ensure(intent, Family::Ipv6).await?;
+        self.chains.ensure(intent, Family::Ipv6).await?;
         ipv6::ensure(intent).await
     }
 }

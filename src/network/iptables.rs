@@ -5,19 +5,24 @@
 //! earlier which containers may reach each other and which may leave the cluster (see [`ruleset`](super::ruleset)).
 //! The last rule drops other connections into our bridges, as Docker does for its own. So they stay closed if another
 //! program deletes our table.
+//!
+//! If a firewall such as `ufw` filters packets to the host itself, another chain lets containers reach the resolver.
 
 use super::{BRIDGE_PREFIX, NetworkError, nft, program};
 use crate::overlay::DEVICE as TUN;
+use muster_core::logic::addresses::resolver_address;
 use muster_core::model::{NetworkIntent, ipv6_range};
 
 /// Wait up to 5 seconds for the lock of iptables.
 const WAIT: [&str; 2] = ["-w", "5"];
-/// Our chain.
-const CHAIN: &str = "MUSTER-FORWARD";
+/// Our chains.
+const OWN_FORWARD: &str = "MUSTER-FORWARD";
+const OWN_INPUT: &str = "MUSTER-INPUT";
 /// Docker's chain for user rules.
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// Parent chain if something other than Docker drops forwarded packets.
 const FORWARD_CHAIN: &str = "FORWARD";
+const INPUT_CHAIN: &str = "INPUT";
 
 /// An address family. Each has its own firewall.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,17 +55,17 @@ impl Family {
     }
 }
 
-/// Remembers the correct content of our chain.
+/// Remembers the correct content of our chains.
 #[derive(Debug, Default)]
-pub(super) struct Forwarding {
-    /// The text it was created from, and its rules as printed by `iptables -S`.
+pub(super) struct Chains {
+    /// The text they were created from, and their rules as printed by `iptables -S`.
     made: Option<(String, Vec<String>)>,
     /// The generation of the firewall and the text at the last successful check. While both stay the same, iptables
     /// does not have to be run.
     checked: Option<(u32, String)>,
 }
 
-impl Forwarding {
+impl Chains {
     /// Adds accept rules where another firewall would drop our packets.
     pub(super) async fn ensure(
         &mut self,
@@ -68,7 +73,7 @@ impl Forwarding {
         family: Family,
     ) -> Result<(), NetworkError> {
         // Read the generation first, so that no later change is missed.
-        let text = chain(intent, family);
+        let text = chains(intent, family);
         let now = family.generation().map(|generation| (generation, text.clone()));
         if now.is_none() || now != self.checked {
             self.checked = None;
@@ -83,19 +88,23 @@ impl Forwarding {
             return check_docker().await;
         }
         let filter = Filter::read(family).await?;
-        let Some(parent) = filter.parent() else { return check_docker().await };
-        let found = filter.rules(CHAIN);
+        let forward = filter.parent().map(|parent| (parent, OWN_FORWARD));
+        let filters_input = family == Family::Ipv4 && filter.filters_input();
+        let input = filters_input.then_some((INPUT_CHAIN, OWN_INPUT));
+        let found = filter.own_rules();
         let is_right =
             matches!(&self.made, Some((made, rules)) if *made == text && *rules == found);
-        if !is_right {
+        if !is_right && forward.or(input).is_some() {
             let arguments = [WAIT.as_slice(), &["--noflush"]].concat();
             program::run(family.programs().1, &arguments, Some(&text)).await?;
-            self.made = Some((text, Filter::read(family).await?.rules(CHAIN)));
+            self.made = Some((text, Filter::read(family).await?.own_rules()));
         }
-        if !filter.jumps(parent) {
-            family.run(&["-I", parent, "1", "-j", CHAIN]).await?;
+        for (parent, chain) in forward.into_iter().chain(input) {
+            if !filter.jumps(parent, chain) {
+                family.run(&["-I", parent, "1", "-j", chain]).await?;
+            }
         }
-        Ok(())
+        if forward.is_none() { check_docker().await } else { Ok(()) }
     }
 }
 
@@ -107,26 +116,30 @@ async fn check_docker() -> Result<(), NetworkError> {
     }
 }
 
-/// Removes our chain and the jumps to it.
+/// Removes our chains and the jumps to them.
 pub(super) async fn remove(family: Family) -> Result<(), NetworkError> {
     if !family.is_installed() {
         return Ok(());
     }
     let filter = Filter::read(family).await?;
-    for parent in [DOCKER_CHAIN, FORWARD_CHAIN] {
-        if filter.jumps(parent) {
-            family.run(&["-D", parent, "-j", CHAIN]).await?;
+    let jumps =
+        [(DOCKER_CHAIN, OWN_FORWARD), (FORWARD_CHAIN, OWN_FORWARD), (INPUT_CHAIN, OWN_INPUT)];
+    for (parent, chain) in jumps {
+        if filter.jumps(parent, chain) {
+            family.run(&["-D", parent, "-j", chain]).await?;
         }
     }
-    if filter.has(CHAIN) {
-        family.run(&["-F", CHAIN]).await?;
-        family.run(&["-X", CHAIN]).await?;
+    for chain in [OWN_FORWARD, OWN_INPUT] {
+        if filter.has(chain) {
+            family.run(&["-F", chain]).await?;
+            family.run(&["-X", chain]).await?;
+        }
     }
     Ok(())
 }
 
-/// Returns the input for `iptables-restore`. Declaring the chain flushes it, and all changes are atomic.
-fn chain(intent: &NetworkIntent, family: Family) -> String {
+/// Returns the input for `iptables-restore`. Declaring a chain flushes it, and all changes are atomic.
+fn chains(intent: &NetworkIntent, family: Family) -> String {
     let [pool, subnet] = [intent.pool, intent.subnet].map(|part| match family {
         Family::Ipv4 => part.to_string(),
         Family::Ipv6 => ipv6_range(part).to_string(),
@@ -142,13 +155,21 @@ fn chain(intent: &NetworkIntent, family: Family) -> String {
         format!("-d {subnet} -i {TUN} -o {bridge}"),
         format!("-s {subnet} -i {bridge} -o {TUN}"),
     ];
-    let mut text = format!("*filter\n:{CHAIN} - [0:0]\n");
+    let mut text = format!("*filter\n:{OWN_FORWARD} - [0:0]\n");
     for rule in rules {
-        text.push_str(&format!("-A {CHAIN} {rule} -j ACCEPT\n"));
+        text.push_str(&format!("-A {OWN_FORWARD} {rule} -j ACCEPT\n"));
     }
     text.push_str(&format!(
-        "-A {CHAIN} ! -i {bridge} -o {bridge} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP\n"
+        "-A {OWN_FORWARD} ! -i {bridge} -o {bridge} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP\n"
     ));
+    if family == Family::Ipv4 {
+        let resolver = resolver_address(intent.subnet);
+        text.push_str(&format!(":{OWN_INPUT} - [0:0]\n"));
+        for protocol in ["udp", "tcp"] {
+            let queries = format!("-s {subnet} -d {resolver} -i {bridge} -p {protocol} --dport 53");
+            text.push_str(&format!("-A {OWN_INPUT} {queries} -j ACCEPT\n"));
+        }
+    }
     text.push_str("COMMIT\n");
     text
 }
@@ -165,14 +186,19 @@ impl Filter {
         self.0.lines().any(|line| line.strip_prefix("-N ") == Some(chain))
     }
 
-    fn rules(&self, chain: &str) -> Vec<String> {
-        let start = format!("-A {chain} ");
-        self.0.lines().filter(|line| line.starts_with(&start)).map(str::to_owned).collect()
+    fn own_rules(&self) -> Vec<String> {
+        let is_own = |line: &&str| matches!(line.split(' ').nth(1), Some(OWN_FORWARD | OWN_INPUT));
+        self.0.lines().filter(is_own).map(str::to_owned).collect()
     }
 
-    fn jumps(&self, parent: &str) -> bool {
-        let jump = format!("-A {parent} -j {CHAIN}");
+    fn jumps(&self, parent: &str, chain: &str) -> bool {
+        let jump = format!("-A {parent} -j {chain}");
         self.0.lines().any(|line| line == jump)
+    }
+
+    /// Returns true if packets to the host itself may be dropped.
+    fn filters_input(&self) -> bool {
+        self.0.lines().any(|line| line == "-P INPUT DROP" || line.starts_with("-A INPUT "))
     }
 
     /// Returns the chain that needs a jump to ours, or `None` if nothing drops forwarded packets.
@@ -206,15 +232,15 @@ mod tests {
     #[test]
     fn only_a_jump_to_our_chain_counts() {
         let filter = Filter("-A DOCKER-USER -j RETURN\n-A FORWARD -j MUSTER-FORWARD\n".to_owned());
-        assert!(!filter.jumps(DOCKER_CHAIN));
-        assert!(filter.jumps(FORWARD_CHAIN));
+        assert!(!filter.jumps(DOCKER_CHAIN, OWN_FORWARD));
+        assert!(filter.jumps(FORWARD_CHAIN, OWN_FORWARD));
     }
 
     #[test]
-    fn only_packets_of_the_cluster_and_to_published_ports_are_accepted() {
+    fn only_packets_of_the_cluster_to_published_ports_and_to_the_resolver_are_accepted() {
         let intent =
             NetworkIntent::new("10.208.0.0/12".parse().unwrap(), "10.208.0.0/20".parse().unwrap());
-        let text = chain(&intent, Family::Ipv4);
+        let text = chains(&intent, Family::Ipv4);
         let rules: Vec<&str> = text.lines().filter(|line| line.ends_with("-j ACCEPT")).collect();
         let expected = [
             "-A MUSTER-FORWARD -s 10.208.0.0/12 -d 10.208.0.0/20 -o mst+ -j ACCEPT",
@@ -223,6 +249,8 @@ mod tests {
              --ctreplsrc 10.208.0.0/12 -j ACCEPT",
             "-A MUSTER-FORWARD -d 10.208.0.0/20 -i muster1 -o mst+ -j ACCEPT",
             "-A MUSTER-FORWARD -s 10.208.0.0/20 -i mst+ -o muster1 -j ACCEPT",
+            "-A MUSTER-INPUT -s 10.208.0.0/20 -d 10.208.0.1 -i mst+ -p udp --dport 53 -j ACCEPT",
+            "-A MUSTER-INPUT -s 10.208.0.0/20 -d 10.208.0.1 -i mst+ -p tcp --dport 53 -j ACCEPT",
         ];
         assert_eq!(rules, expected);
     }

@@ -1,0 +1,48 @@
+//! Lets firewalld forward the packets that arrive through the tunnels. It has an nftables table of its own, whose
+//! rejects no rule of ours can override. Only changes its runtime configuration.
+
+use super::{NetworkError, nft, program};
+use crate::overlay::DEVICE as TUN;
+
+const PROGRAM: &str = "firewall-cmd";
+/// Family and name of firewalld's table.
+const TABLE: [&str; 2] = ["inet", "firewalld"];
+/// The zone that accepts everything, like the one to which Docker adds its bridges. Our own table filters first.
+const ZONE: &str = "--zone=trusted";
+
+/// Keeps the TUN device in a zone.
+#[derive(Debug, Default)]
+pub(super) struct Zone {
+    /// The generation of nftables at the last successful check.
+    checked: Option<u32>,
+}
+
+impl Zone {
+    /// Adds the device to [`ZONE`] if firewalld is running, unless an administrator has chosen another zone.
+    pub(super) async fn ensure(&mut self) -> Result<(), NetworkError> {
+        let generation = nft::generation();
+        if generation.is_none() || generation != self.checked {
+            if has_zone().await? == Some(false) {
+                program::run(PROGRAM, &[ZONE, &format!("--add-interface={TUN}")], None).await?;
+            }
+            self.checked = generation;
+        }
+        Ok(())
+    }
+}
+
+/// Removes the device from [`ZONE`].
+pub(super) async fn remove() -> Result<(), NetworkError> {
+    if has_zone().await? == Some(true) {
+        program::run(PROGRAM, &[&format!("--remove-interface={TUN}")], None).await?;
+    }
+    Ok(())
+}
+
+/// Returns whether the device is in a zone, or `None` without firewalld. Asking `firewall-cmd` would take much longer.
+async fn has_zone() -> Result<Option<bool>, NetworkError> {
+    if !program::installed(PROGRAM) {
+        return Ok(None);
+    }
+    Ok(nft::listing(TABLE).await?.map(|table| table.contains(&format!("\"{TUN}\""))))
+}
