@@ -1,5 +1,5 @@
 //! Checks whether a machine can be a muster host, and reports each problem with a remedy. Needs no agent: cluster
-//! data is passed in as API types. Only [`fix`] changes something.
+//! data is passed in as API types. Only [`fix`] and `open_ports` change something.
 
 mod cluster;
 mod firewall;
@@ -12,7 +12,9 @@ mod relays;
 pub use self::cluster::{
     judge_backups, judge_certificates, judge_client, judge_versions, judge_withheld,
 };
+pub(crate) use self::firewall::{Firewall, Port};
 pub use self::machine::{Standing, Subject, examine, fix, space_of};
+pub(crate) use self::machine::{examine_ports, open_ports};
 pub use self::network::{judge_network, judge_resolver};
 pub use self::peers::{judge, judge_ingress, judge_stores};
 pub use self::relays::judge_routes;

@@ -11,7 +11,6 @@ use super::rpc::{Answer, Request, decode, encode};
 use super::tokens::{self, validity};
 use crate::api::{ApiError, Submitted};
 use crate::docker::Engine;
-use crate::doctor::{self, Standing};
 use crate::logic::Delta;
 use crate::logic::core::{Core, Event};
 use crate::model::HostId;
@@ -144,7 +143,7 @@ impl<E: Engine> Agent<E> {
             Request::Failures => Answer::Failures(cluster.failures.all()),
             Request::GitChecks => Answer::GitChecks(self.git.checks()),
             Request::Check => Answer::Findings(self.check_here(cluster).await),
-            Request::Fix => Answer::Findings(doctor::fix(Standing::Member).await),
+            Request::Fix => Answer::Findings(self.fix_here(cluster).await),
             Request::Tokens => {
                 tokens::list_here(cluster).await.map_or_else(Answer::Refused, Answer::Tokens)
             }

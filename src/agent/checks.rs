@@ -7,11 +7,12 @@ use async_trait::async_trait;
 use super::alerts::problems::describe;
 use super::audit::Changed;
 use super::cluster::Cluster;
+use super::dashboard::stored::Settings;
 use super::handle::Agent;
 use super::rpc::{Answer, Request};
 use crate::api::{ApiError, Asker, Checks, Finding, SilentHost, Verdict};
 use crate::docker::Engine;
-use crate::doctor::{self, Standing, Subject};
+use crate::doctor::{self, Port, Standing, Subject};
 use crate::logic::alerts::standbys::{Overdue, overdue};
 use crate::model::StoredName;
 
@@ -31,7 +32,7 @@ impl<E: Engine> Checks for Agent<E> {
 
     async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.on_all(&cluster, doctor::fix(Standing::Member), &Request::Fix).await;
+        let result = self.on_all(&cluster, self.fix_here(&cluster), &Request::Fix).await;
         let fixed = result.iter().flatten().filter(|one| one.verdict == Verdict::Ok);
         let fixed =
             fixed.map(|one| format!("{}: {}", one.host.as_deref().unwrap_or_default(), one.found));
@@ -77,10 +78,26 @@ impl<E: Engine> Agent<E> {
         };
         let (mut findings, resolver) =
             tokio::join!(doctor::examine(&subject), self.look_at_resolver(cluster));
+        findings.extend(doctor::examine_ports(web_ports(cluster).await).await);
         findings.extend(doctor::judge_resolver(None, &resolver));
         findings.extend(cluster.failures.all().into_iter().map(undelivered));
         findings
     }
+
+    /// Repairs what `doctor --fix` can repair on this host.
+    pub(super) async fn fix_here(&self, cluster: &Cluster<E>) -> Vec<Finding> {
+        let mut ports = Port::of_agent(self.config.listen.port()).to_vec();
+        ports.extend(web_ports(cluster).await);
+        [doctor::fix(Standing::Member).await, doctor::open_ports(ports).await].concat()
+    }
+}
+
+/// Returns the ports of the ingress and the dashboard, if they are in use.
+async fn web_ports<E: Engine>(cluster: &Cluster<E>) -> Vec<Port> {
+    let has_ingress = cluster.ingress.report().await.is_some_and(|report| report.is_listening);
+    let dashboard = cluster.core.look(|core| Settings::of(core.state())).await.ok().flatten();
+    let ingress = has_ingress.then(Port::of_ingress).into_iter().flatten();
+    ingress.chain(dashboard.map(|settings| Port::of_dashboard(settings.served.port))).collect()
 }
 
 fn unprotected(overdue: &Overdue) -> Finding {

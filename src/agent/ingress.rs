@@ -211,7 +211,7 @@ pub(super) fn with_reasons(
 }
 
 /// Ends the process of the ingress, for a host that leaves its cluster.
-pub(super) async fn end(folder: &Path) {
+pub(crate) async fn end(folder: &Path) {
     let mut process = Process::new(folder.to_owned());
     // Fails only if the agent is stopping.
     _ = tokio::task::spawn_blocking(move || process.end()).await;

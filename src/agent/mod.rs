@@ -122,6 +122,7 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::handle::Agent;
+pub(crate) use self::ingress::end as end_ingress;
 
 use self::end::{End, ended};
 use self::panics::Panics;

@@ -133,7 +133,7 @@ pub(super) async fn run(args: AgentArgs, context: &Context) -> Result<Outcome, C
     match args.command {
         None => serve(args.run, context).await,
         Some(AgentCommand::Install(args)) => service::install(&args, context).await,
-        Some(AgentCommand::Uninstall(args)) => service::uninstall(&args, context),
+        Some(AgentCommand::Uninstall(args)) => service::uninstall(&args, context).await,
     }
 }
 

@@ -11,6 +11,9 @@ use super::{Context, args, ingress, show, stored};
 use crate::api::{DashboardSettings, LinkRequest, Named, SessionView};
 use crate::model::Role;
 
+/// Default TCP port of the shared dashboard.
+pub(super) const DEFAULT_PORT: u16 = 7443;
+
 /// Open the dashboard in a browser, or share it
 ///
 /// Without a subcommand, it serves the dashboard on this machine with your own permissions, and prints a link that
@@ -34,7 +37,7 @@ enum DashboardCommand {
     /// The certificates come from the cluster's own authority; see `muster ingress ca`.
     Enable {
         /// TCP port on all hosts
-        #[arg(long, default_value_t = 7443)]
+        #[arg(long, default_value_t = DEFAULT_PORT)]
         port: u16,
         /// Another host name or IPv4 address for the certificates; can be repeated
         #[arg(long = "name", value_name = "HOST")]

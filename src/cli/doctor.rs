@@ -10,7 +10,7 @@ use super::{Context, findings, paths, printer, show};
 use crate::api::client::ClientError;
 use crate::api::{NetworkReport, Node, Status};
 use crate::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
-use crate::doctor::{self, Finding, Standing, Subject, Verdict};
+use crate::doctor::{self, Finding, Port, Standing, Subject, Verdict};
 use crate::model::Overlay;
 use crate::version::Version;
 
@@ -38,9 +38,10 @@ pub(super) struct DoctorArgs {
     /// (shortest, average, longest), loss and the largest packet. This takes some seconds.
     #[arg(long)]
     network: bool,
-    /// Raise kernel limits that are nearly exhausted and enable forwarding, on all hosts
+    /// Raise kernel limits that are nearly exhausted, enable forwarding and open muster's ports, on all hosts
     ///
-    /// The settings are stored in /etc/sysctl.d/90-muster.conf. Nothing else is changed.
+    /// Kernel settings are stored in /etc/sysctl.d/90-muster.conf. Ports are opened in `ufw` or `firewalld`: those
+    /// of the agent, and those of web addresses and the dashboard if they are in use. Nothing else is changed.
     #[arg(long, conflicts_with = "network")]
     fix: bool,
 }
@@ -172,7 +173,10 @@ async fn fix(
 ) -> Result<Vec<Finding>, CliError> {
     let results = match (member, here) {
         (Some(_), _) => context.client().fix_hosts().await?,
-        (None, Some(subject)) => doctor::fix(subject.agent).await,
+        (None, Some(subject)) => {
+            let ports = Port::of_agent(subject.listen.port()).to_vec();
+            [doctor::fix(subject.agent).await, doctor::open_ports(ports).await].concat()
+        }
         (None, None) => Vec::new(),
     };
     for Finding { host, found, .. } in results.iter().filter(|one| one.verdict == Verdict::Ok) {

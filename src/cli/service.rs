@@ -1,10 +1,10 @@
 //! `muster agent install` and `uninstall`: runs the agent as a systemd service.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,9 @@ use super::Context;
 use super::agent::RunArgs;
 use super::errors::{CliError, Outcome};
 use super::unit::{absolute, unit};
+use crate::config::DEFAULT_DATA_DIR;
+use crate::network;
+use crate::telemetry::chain;
 
 /// Name of the unit.
 const UNIT: &str = "muster.service";
@@ -44,7 +47,8 @@ pub(super) struct InstallArgs {
 
 /// Stop the agent and remove its systemd service
 ///
-/// Containers keep running, and the state remains.
+/// Containers keep running, and the state remains. If no container uses muster's network, this also stops the ingress,
+/// and removes muster's interfaces, routes and packet filter rules.
 #[derive(Debug, clap::Args)]
 pub(super) struct UninstallArgs {}
 
@@ -78,20 +82,30 @@ pub(super) async fn install(args: &InstallArgs, context: &Context) -> Result<Out
     Ok(Outcome::Done)
 }
 
-pub(super) fn uninstall(_: &UninstallArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn uninstall(_: &UninstallArgs, context: &Context) -> Result<Outcome, CliError> {
     need_systemd("stop the agent in the same way as it was started")?;
     let path = Path::new(FOLDER).join(UNIT);
     if !path.exists() {
         context.printer.say(&format!("`{}` does not exist; nothing to remove", path.display()));
         return Ok(Outcome::Done);
     }
+    let data_dir = data_dir_of(&command_line(&main_pid()?)).unwrap_or(DEFAULT_DATA_DIR.into());
     systemctl(&["disable", "--now", UNIT])?;
+    // The rules keep the networks of containers apart.
+    let is_in_use = network::has_containers().unwrap_or(true);
+    if !is_in_use {
+        crate::agent::end_ingress(&data_dir).await;
+        network::remove_all().await.map_err(|error| CliError::cluster(chain(&error)))?;
+    }
     fs::remove_file(&path).map_err(|error| cannot("remove", &path, &error))?;
     systemctl(&["daemon-reload"])?;
     context.printer.say("stopped the agent and removed it from systemd");
-    context.printer.say(
-        "containers keep running, and the state remains; to remove apps, run `muster down` before",
-    );
+    context.printer.say(match is_in_use {
+        true => {
+            "containers keep running, and the state remains; to remove apps, run `muster down` before"
+        }
+        false => "removed its network settings; the state remains",
+    });
     Ok(Outcome::Done)
 }
 
@@ -129,12 +143,11 @@ async fn other_agent(agent: &RunArgs, socket: &Path) -> Result<Option<Pid>, CliE
     let pid = stream.peer_cred().ok().and_then(|who| Pid::from_raw(who.pid()?));
     let Some(pid) = pid else { return Ok(None) };
     let number = pid.as_raw_nonzero().to_string();
-    if systemctl(&["show", "--value", "--property=MainPID", UNIT])?.trim() == number {
+    if main_pid()? == number {
         return Ok(None);
     }
-    let command = fs::read(format!("/proc/{number}/cmdline")).unwrap_or_default();
-    let words: Vec<&OsStr> = command.split(|byte| *byte == 0).map(OsStr::from_bytes).collect();
-    if !words.contains(&OsStr::new("--detached")) {
+    let words = command_line(&number);
+    if !words.iter().any(|word| word == "--detached") {
         let words = format!(
             "another agent is already running as process {number}, and was not started by systemd"
         );
@@ -142,8 +155,7 @@ async fn other_agent(agent: &RunArgs, socket: &Path) -> Result<Option<Pid>, CliE
             CliError::user(words).hint("stop it in the same way as it was started, then repeat")
         );
     }
-    let folder = words.iter().skip_while(|word| **word != OsStr::new("--data-dir")).nth(1);
-    match folder.map(Path::new) {
+    match data_dir_of(&words) {
         Some(folder) if folder != absolute(&agent.data_dir) => {
             let folder = folder.display();
             let words = format!("the agent that `muster up` started uses the state in `{folder}`");
@@ -151,6 +163,20 @@ async fn other_agent(agent: &RunArgs, socket: &Path) -> Result<Option<Pid>, CliE
         }
         Some(_) | None => Ok(Some(pid)),
     }
+}
+
+/// Returns the process id of the service; 0 if it does not run.
+fn main_pid() -> Result<String, CliError> {
+    Ok(systemctl(&["show", "--value", "--property=MainPID", UNIT])?.trim().to_owned())
+}
+
+fn command_line(pid: &str) -> Vec<OsString> {
+    let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    line.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).to_owned()).collect()
+}
+
+fn data_dir_of(command_line: &[OsString]) -> Option<PathBuf> {
+    command_line.iter().skip_while(|word| *word != "--data-dir").nth(1).map(PathBuf::from)
 }
 
 /// Stops an agent and waits until it releases its state. Containers keep running.

@@ -1,109 +1,204 @@
-//! Checks the host firewalls `ufw` and `firewalld`, and suggests the commands that allow muster's traffic. Changes no
-//! rule.
+//! Checks whether the host firewalls `ufw` and `firewalld` allow the ports of muster, and opens them.
 
-use std::path::Path;
+mod rules;
+mod scripts;
+
 use std::process::{Command, Stdio};
-use std::{fs, io};
+use std::{fmt, fs, io};
 
 use ipnet::Ipv4Net;
 
+use self::rules::{firewalld_allows, ufw_allows};
 use crate::api::Finding;
+use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
+use crate::network;
 
-const CHECK: &str = "firewall";
 /// Where `ufw allow` and `ufw deny` store their rules.
 const UFW_RULES: &str = "/etc/ufw/user.rules";
 /// Docker's policy in firewalld, which accepts traffic forwarded to its bridges. Only newer engines create it.
 const DOCKER_POLICY: &str = "docker-forwarding";
 
-/// Checks whether `ufw` and `firewalld`, if enabled, accept the traffic that a cluster host needs.
-pub(super) fn examine(port: u16, pool: Ipv4Net) -> Vec<Finding> {
-    let ufw = fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
-    let has_ufw = ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("ENABLED=yes"));
-    let mut findings = Vec::new();
-    if has_ufw {
-        findings.push(ufw_port(&fs::read_to_string(UFW_RULES).unwrap_or_default(), port));
-    }
-    if Path::new("/run/firewalld.pid").exists() || Path::new("/run/firewalld").exists() {
-        findings.extend(firewalld(port, pool, &ask_firewalld));
-    }
-    if findings.is_empty() {
-        findings.push(Finding::ok(CHECK, "neither `ufw` nor `firewalld` is enabled here"));
-    }
-    findings
+/// A host firewall.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Firewall {
+    Ufw,
+    Firewalld,
 }
 
-/// The agent itself adds rules for containers and known hosts, but it cannot know the addresses of hosts that join
-/// later.
-pub(super) fn ufw_port(rules: &str, port: u16) -> Finding {
-    let is_let_in = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let has = |pair: [&str; 2]| words.windows(2).any(|two| two == pair);
-        has(["-p", "udp"]) && has(["--dport", &port.to_string()]) && has(["-j", "ACCEPT"])
-    };
-    if rules.lines().any(is_let_in) {
-        return Finding::ok(CHECK, format!("`ufw` is enabled and allows {port}/udp"));
-    }
-    Finding::warning(
-        CHECK,
-        format!(
-            "`ufw` is enabled and has no rule for {port}/udp: new hosts cannot join through this \
-             one"
-        ),
-        format!("`ufw allow {port}/udp`"),
-    )
+/// A port that must be reachable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Port {
+    pub(crate) number: u16,
+    pub(crate) protocol: Protocol,
+    /// What happens while it is closed.
+    effect: &'static str,
 }
 
-/// Runs `firewall-cmd` with these arguments and returns whether it succeeded, and its output.
-pub(super) type Ask<'a> = dyn Fn(&[&str]) -> io::Result<(bool, String)> + 'a;
+impl Port {
+    /// Returns the ports of an agent. Nothing listens on the TCP port: a refused connection shows that the host is on.
+    pub(crate) fn of_agent(number: u16) -> [Self; 2] {
+        let effect = "other hosts cannot connect to this one";
+        let udp = Self { number, protocol: Protocol::Udp, effect };
+        let effect = "other hosts cannot tell whether this one is on, which `failover: auto` needs";
+        [udp, Self { number, protocol: Protocol::Tcp, effect }]
+    }
 
-/// `ask` runs `firewall-cmd`. firewalld has its own nftables table, and an accept rule in another table does not
-/// override its rejects.
-pub(super) fn firewalld(port: u16, pool: Ipv4Net, ask: &Ask<'_>) -> Vec<Finding> {
-    let look = || -> io::Result<(bool, bool)> {
-        let (port_is_open, _) = ask(&[&format!("--query-port={port}/udp")])?;
-        let (pool_is_trusted, _) = ask(&["--zone=trusted", &format!("--query-source={pool}")])?;
-        let (_, policies) = ask(&["--get-policies"])?;
-        let has_policy = policies.split_whitespace().any(|policy| policy == DOCKER_POLICY);
-        Ok((port_is_open, pool_is_trusted || has_policy))
-    };
-    let (port_is_open, pool_is_trusted) = match look() {
-        Ok(found) => found,
-        Err(error) => {
-            let found = format!("`firewalld` is enabled, but `firewall-cmd` failed: {error}");
-            return vec![Finding::warning(CHECK, found, "run `firewall-cmd --state`")];
+    pub(crate) fn of_ingress() -> [Self; 2] {
+        let effect = "clients cannot reach web addresses on this host";
+        WEB_PORTS.map(|number| Self { number, protocol: Protocol::Tcp, effect })
+    }
+
+    pub(crate) fn of_dashboard(number: u16) -> Self {
+        let effect = "browsers cannot reach the dashboard on this host";
+        Self { number, protocol: Protocol::Tcp, effect }
+    }
+
+    /// Returns true if another program listens on it. The UDP port has a check of its own.
+    fn exposes_another_program(self) -> bool {
+        let Self { number, protocol, effect: _ } = self;
+        let port = PublishedPort {
+            host_ip: None,
+            published: number,
+            target: number,
+            protocol,
+            mode: PortMode::Host,
+        };
+        protocol == Protocol::Tcp && !network::ports_of_others(&[port].into()).is_empty()
+    }
+
+    /// Joins ports for a message.
+    pub(crate) fn list(ports: &[Self]) -> String {
+        ports.iter().map(Self::to_string).collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.protocol.as_str())
+    }
+}
+
+impl fmt::Display for Firewall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Ufw => "ufw",
+            Self::Firewalld => "firewalld",
+        })
+    }
+}
+
+impl Firewall {
+    /// Returns those that are enabled on this machine.
+    pub(super) fn enabled() -> Vec<Self> {
+        let ufw = fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
+        let has_ufw = ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("ENABLED=yes"));
+        // The folder stays after firewalld has stopped.
+        let has_firewalld = fs::exists("/run/firewalld").is_ok_and(|exists| exists)
+            && firewall_cmd(&["--state"]).is_ok();
+        let all = [(Self::Ufw, has_ufw), (Self::Firewalld, has_firewalld)];
+        all.into_iter().filter_map(|(firewall, is_on)| is_on.then_some(firewall)).collect()
+    }
+
+    /// Returns the ports for which it has no rule that allows them.
+    fn closed(self, ports: &[Port]) -> io::Result<Vec<Port>> {
+        let (rules, allows): (String, fn(&str, Port) -> bool) = match self {
+            Self::Ufw => (fs::read_to_string(UFW_RULES)?, ufw_allows),
+            Self::Firewalld => (firewalld_ports()?, firewalld_allows),
+        };
+        Ok(ports.iter().copied().filter(|port| !allows(&rules, *port)).collect())
+    }
+
+    /// Checks whether it allows the ports.
+    pub(super) fn examine(self, check: &str, ports: &[Port]) -> Vec<Finding> {
+        let closed = match self.closed(ports) {
+            Ok(closed) => closed,
+            Err(error) => {
+                let found = format!("cannot read the rules of `{self}`: {error}");
+                return vec![Finding::warning(check, found, "use `sudo`")];
+            }
+        };
+        if closed.is_empty() {
+            let found = format!("`{self}` has rules that allow {}", Port::list(ports));
+            return vec![Finding::ok(check, found)];
         }
-    };
-    let add =
-        |option: String| format!("`firewall-cmd --permanent {option} && firewall-cmd --reload`");
-    let mut findings = Vec::new();
-    if !port_is_open {
-        findings.push(Finding::warning(
-            CHECK,
-            format!("`firewalld` does not allow {port}/udp: other hosts cannot reach this one"),
-            add(format!("--add-port={port}/udp")),
-        ));
+        let finding = |port: Port| {
+            let found = format!("`{self}` does not allow {port}: {}", port.effect);
+            let command = match self {
+                Self::Ufw => format!("ufw allow {port}"),
+                Self::Firewalld => {
+                    format!("firewall-cmd --permanent --add-port={port} && firewall-cmd --reload")
+                }
+            };
+            let remedy = format!("run `muster doctor --fix`, or `{command}`");
+            Finding { fixable: true, ..Finding::warning(check, found, remedy) }
+        };
+        closed.into_iter().map(finding).collect()
     }
-    if !pool_is_trusted {
-        findings.push(Finding::warning(
-            CHECK,
-            format!("`firewalld` rejects packets from containers of other hosts ({pool})"),
-            add(format!("--zone=trusted --add-source={pool}")),
-        ));
+
+    /// Opens those of the ports that are closed. Returns the result if it has changed something, or failed.
+    pub(super) fn open(self, ports: &[Port]) -> Option<Finding> {
+        let open = || -> io::Result<Vec<Port>> {
+            let mut closed = self.closed(ports)?;
+            closed.retain(|port| !port.exposes_another_program());
+            if !closed.is_empty() {
+                run("sh", &["-c", &self.open_script(&closed)])?;
+                let left = self.closed(&closed)?;
+                closed.retain(|port| !left.contains(port));
+            }
+            Ok(closed)
+        };
+        match open() {
+            Ok(opened) if opened.is_empty() => None,
+            Ok(opened) => {
+                Some(Finding::ok("firewall", format!("opened {} in `{self}`", Port::list(&opened))))
+            }
+            Err(error) => {
+                let found = format!("cannot open ports in `{self}`: {error}");
+                Some(Finding::problem("firewall", found, "open them by hand"))
+            }
+        }
     }
-    if findings.is_empty() {
-        let found = format!("`firewalld` is enabled and allows {port}/udp and {pool}");
-        findings.push(Finding::ok(CHECK, found));
-    }
-    findings
 }
 
-/// Runs `firewall-cmd` and returns whether it succeeded, and its output.
-fn ask_firewalld(words: &[&str]) -> io::Result<(bool, String)> {
-    let output = Command::new("firewall-cmd").args(words).stdin(Stdio::null()).output()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    match output.status.code() {
-        Some(0) => Ok((true, text)),
-        Some(1) => Ok((false, text)),
-        _ => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
+/// Checks whether firewalld forwards packets from containers of other hosts that arrive without a tunnel.
+pub(super) fn examine_pool(pool: Ipv4Net) -> Option<Finding> {
+    let has = |arguments: &[&str], word: &str| {
+        firewall_cmd(arguments).is_ok_and(|list| list.split_whitespace().any(|one| one == word))
+    };
+    let is_forwarded = has(&["--zone=trusted", "--list-sources"], &pool.to_string())
+        || has(&["--get-policies"], DOCKER_POLICY);
+    (!is_forwarded).then(|| {
+        Finding::warning(
+            "firewall",
+            format!("`firewalld` rejects packets from containers of other hosts ({pool})"),
+            format!(
+                "`firewall-cmd --permanent --zone=trusted --add-source={pool} && firewall-cmd \
+                 --reload`"
+            ),
+        )
+    })
+}
+
+/// Returns the ports of firewalld's default zone, with those of the services that can matter to muster.
+fn firewalld_ports() -> io::Result<String> {
+    let mut ports = firewall_cmd(&["--list-ports"])?;
+    for service in firewall_cmd(&["--list-services"])?.split_whitespace() {
+        if ["muster", "http", "https"].contains(&service) {
+            ports += &firewall_cmd(&[&format!("--info-service={service}")])?;
+        }
+    }
+    Ok(ports)
+}
+
+fn firewall_cmd(arguments: &[&str]) -> io::Result<String> {
+    run("firewall-cmd", arguments)
+}
+
+/// Returns the output of a program that succeeds.
+fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
+    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output()?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
     }
 }

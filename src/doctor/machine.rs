@@ -10,7 +10,7 @@ use ipnet::Ipv4Net;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
-use super::firewall;
+use super::firewall::{self, Firewall, Port};
 use super::kernel::{self, Limit, setting};
 use crate::api::Finding;
 use crate::docker::EngineError;
@@ -71,6 +71,21 @@ pub async fn fix(agent: Standing) -> Vec<Finding> {
     blocking(move || kernel::fix(agent == Standing::Member)).await
 }
 
+/// Checks whether the firewall allows ports that only the agent knows of.
+pub(crate) async fn examine_ports(ports: Vec<Port>) -> Vec<Finding> {
+    if ports.is_empty() {
+        return Vec::new();
+    }
+    let examine = move |firewall: Firewall| firewall.examine("web ports", &ports);
+    blocking(move || Firewall::enabled().into_iter().flat_map(examine).collect()).await
+}
+
+/// Opens ports in the firewall. Returns the result of each change.
+pub(crate) async fn open_ports(ports: Vec<Port>) -> Vec<Finding> {
+    let open = move |firewall: Firewall| firewall.open(&ports);
+    blocking(move || Firewall::enabled().into_iter().filter_map(open).collect()).await
+}
+
 /// Checks read many files and run programs, which must not block an agent.
 async fn blocking(work: impl FnOnce() -> Vec<Finding> + Send + 'static) -> Vec<Finding> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
@@ -91,11 +106,25 @@ fn examine_with(subject: &Subject, report: &Result<EngineReport, EngineError>) -
     findings.push(forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
     findings.push(bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
     findings.extend(kernel::limits().iter().map(Limit::judge));
-    findings.extend(firewall::examine(subject.listen.port(), subject.pool));
+    findings.extend(firewalls(subject));
     findings.push(state(&subject.data_dir));
     let folders = report.iter().map(|report| ("images", PathBuf::from(&report.folder)));
     for (what, folder) in folders.chain([("state", subject.data_dir.clone())]) {
         findings.extend(room(what, &folder));
+    }
+    findings
+}
+
+/// Checks whether other hosts get through the firewall. The agent takes care of its own interfaces.
+fn firewalls(subject: &Subject) -> Vec<Finding> {
+    let (enabled, ports) = (Firewall::enabled(), Port::of_agent(subject.listen.port()));
+    if enabled.is_empty() {
+        return vec![Finding::ok("firewall", "neither `ufw` nor `firewalld` is enabled here")];
+    }
+    let mut findings: Vec<_> =
+        enabled.iter().flat_map(|one| one.examine("firewall", &ports)).collect();
+    if enabled.contains(&Firewall::Firewalld) && subject.overlay == Overlay::Direct {
+        findings.extend(firewall::examine_pool(subject.pool));
     }
     findings
 }

@@ -169,45 +169,6 @@ fn a_peer_is_judged_by_its_answer_its_clock_and_the_size_of_packets() {
 }
 
 #[test]
-fn ufw_is_well_when_a_rule_lets_the_agents_port_in() {
-    let judged = |rules: &str| firewall::ufw_port(rules, 7400);
-    for rules in [
-        "-A ufw-user-input -p udp --dport 7400 -j ACCEPT\n",
-        "*filter\n-A ufw-user-input -p udp -s 10.0.0.0/24 --dport 7400 -j ACCEPT\n",
-    ] {
-        assert_eq!(judged(rules).verdict, Verdict::Ok, "{rules}");
-    }
-    for rules in [
-        "",
-        "-A ufw-user-input -p tcp --dport 7400 -j ACCEPT\n",
-        "-A ufw-user-input -p udp --dport 74001 -j ACCEPT\n",
-        "-A ufw-user-input -p udp --dport 7400 -j DROP\n",
-    ] {
-        let finding = judged(rules);
-        assert_eq!(finding.remedy.as_deref(), Some("`ufw allow 7400/udp`"), "{rules}");
-    }
-}
-
-#[test]
-fn firewalld_gets_the_command_for_each_thing_that_it_rejects() {
-    let check = |yes: &[&str], policies: &str, expected: &[&str]| {
-        let ask = |words: &[&str]| Ok((yes.contains(&words[words.len() - 1]), policies.to_owned()));
-        let findings = firewall::firewalld(7400, "10.208.0.0/12".parse().unwrap(), &ask);
-        let remedies: Vec<&str> = findings.iter().filter_map(|one| one.remedy.as_deref()).collect();
-        assert_eq!(remedies, expected, "{yes:?} {policies}");
-    };
-    let port = "`firewall-cmd --permanent --add-port=7400/udp && firewall-cmd --reload`";
-    let pool = "`firewall-cmd --permanent --zone=trusted --add-source=10.208.0.0/12 && \
-                firewall-cmd --reload`";
-    let (has_port, has_pool) = ("--query-port=7400/udp", "--query-source=10.208.0.0/12");
-    check(&[], "allow-host-ipv6", &[port, pool]);
-    check(&[has_port], "", &[pool]);
-    check(&[has_pool], "", &[port]);
-    check(&[has_port, has_pool], "", &[]);
-    check(&[has_port], "allow-host-ipv6 docker-forwarding", &[]);
-}
-
-#[test]
 fn an_agent_recognizes_its_own_socket() {
     // On Linux, the first socket is for both address families, like that of an agent.
     for (bound, listen) in [("[::]:0", [0, 0, 0, 0]), ("127.0.0.1:0", [127, 0, 0, 1])] {

@@ -35,7 +35,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Add machines to the cluster
 ///
 /// Connects with `ssh`, checks each machine, shows what is missing, and installs it: muster, the agent as a service, and
-/// a firewall rule. Then the machines join the cluster. After an interruption, run it again.
+/// firewall rules. Then the machines join the cluster. After an interruption, run it again.
 ///
 /// If there is no cluster yet, it creates one from these machines, and a context to manage it from here.
 #[derive(Debug, clap::Args)]
@@ -141,7 +141,9 @@ async fn add(
     machines: &[Machine],
     context: &Context,
 ) -> Result<Vec<Added>, CliError> {
+    let before = args::now().0;
     let surveys = try_join_all(machines.iter().map(Survey::of)).await?;
+    let surveyed = (before, args::now().0);
     let members: BTreeSet<HostId> = match &cluster {
         Cluster::Known(client) => client.nodes().await?.into_iter().map(|node| node.id).collect(),
         Cluster::New(_) => {
@@ -155,7 +157,9 @@ async fn add(
             Some(surveys.iter().position(|survey| !survey.nodes.is_empty()).unwrap_or_default())
         }
     };
-    let candidates = candidates(args, program, machines, surveys, founder, &members)?;
+    let install_docker = args.install_docker;
+    let wanted = Wanted { program, install_docker, surveyed, members: Some(&members) };
+    let candidates = candidates(wanted, machines, surveys, founder)?;
     candidates.iter().for_each(|one| show_steps(one, context));
     let added = candidates.iter().map(|one| Added {
         machine: one.machine.target.clone(),
@@ -222,21 +226,15 @@ async fn add(
 
 /// Determines the steps for every machine before any of them is changed.
 fn candidates<'m>(
-    args: &AddArgs,
-    program: &Program,
+    wanted: Wanted<'_>,
     machines: &'m [Machine],
     surveys: Vec<Survey>,
     founder: Option<usize>,
-    members: &BTreeSet<HostId>,
 ) -> Result<Vec<Candidate<'m>>, CliError> {
     let (mut candidates, mut refusals) = (Vec::new(), Vec::new());
     for (index, (machine, survey)) in machines.iter().zip(surveys).enumerate() {
-        let wanted = Wanted {
-            program,
-            install_docker: args.install_docker,
-            now: args::now().0,
-            members: (founder != Some(index)).then_some(members),
-        };
+        let wanted =
+            Wanted { members: wanted.members.filter(|_| founder != Some(index)), ..wanted };
         match steps(&machine.target, &survey, &wanted) {
             Ok(steps) => candidates.push(Candidate { machine, survey, steps }),
             Err(error) => refusals.push(error),

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use super::ssh::{Machine, Sockets};
 use super::survey::{PROGRAM, Survey};
-use super::work;
 use crate::api::{HostChange, RemoveRequest};
 use crate::cli::apply::say_changes;
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, args, drain};
+use crate::doctor::Firewall;
 use crate::model::Availability;
 
 /// Waits until the agent has removed its containers, as it does once its host has left the cluster.
 const EMPTY: &str = r#"
 for n in $(seq 300); do
-  [ -n "$(docker ps --all --quiet --filter label=muster.app)" ] || exit 0
+  left=$(docker ps --all --quiet --filter label=muster.app) || exit
+  [ -n "$left" ] || exit 0
   sleep 0.2
 done
 echo "error: the agent did not remove all containers" >&2
@@ -24,8 +25,8 @@ exit 1
 
 /// Remove a machine from the cluster and uninstall muster there
 ///
-/// Moves its replicas to other hosts, removes it from the cluster, and deletes the agent, its state and the program.
-/// Docker and the volumes stay.
+/// Moves its replicas to other hosts, removes it from the cluster, and deletes the agent, its state, its network
+/// and firewall settings, and the program. Docker and the volumes stay.
 #[derive(Debug, clap::Args)]
 pub(super) struct RmArgs {
     /// The machine, as for `ssh`; the user must be root or may use `sudo` without a password
@@ -77,10 +78,11 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
         context.printer.say("muster would be removed; nothing was changed");
         return Ok(());
     }
-    let closed = survey.firewall.map(work::close).unwrap_or_else(|| "true".to_owned());
+    let closed = survey.firewall.map(Firewall::close_script).unwrap_or_else(|| "true".to_owned());
     let script = format!(
         "if [ -x {PROGRAM} ]; then {PROGRAM} agent uninstall; fi && {closed} && \
-         rm -rf /var/lib/muster/* /etc/muster/state.key {PROGRAM}"
+         rm -rf /var/lib/muster/* /etc/muster/state.key /etc/sysctl.d/90-muster.conf {PROGRAM} \
+         {PROGRAM}.previous {PROGRAM}.new && {{ rmdir /var/lib/muster /etc/muster 2>/dev/null || true; }}"
     );
     machine.run(&script).await?;
     let machine = &args.machine;

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::survey::{Firewall, Survey};
+use super::survey::Survey;
+use crate::cli::dashboard;
 use crate::cli::errors::{CliError, Complaint, Kind};
 use crate::config::DEFAULT_PORT;
+use crate::doctor::{Firewall, Port};
 use crate::model::HostId;
 
 /// Maximum difference between two clocks in seconds. A machine that is further behind rejects new certificates, because
@@ -12,6 +14,21 @@ use crate::model::HostId;
 const CLOCK_MAX: u64 = 60;
 /// Free space that a host needs for the program and its state, in kB.
 const FREE_MIN: u64 = 500_000;
+
+/// Installs `$packages`. A new machine often runs apt by itself, and `apt-get update` does not wait for its lock.
+const APT: &str = r#"
+export DEBIAN_FRONTEND=noninteractive
+for n in $(seq 150); do
+  said=$(LC_ALL=C apt-get update -qq 2>&1) && break
+  case $n:$said in 150:*) ;; *'Could not get lock'*) sleep 2; continue ;; esac
+  echo "$said" >&2
+  exit 1
+done
+install() { apt-get install -y -qq -o DPkg::Lock::Timeout=300 "$@"; }
+install $packages || exit
+# Debian 13 only recommends it.
+command -v docker >/dev/null || install docker-cli
+"#;
 
 /// What to do on a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,8 +41,8 @@ pub(super) enum Step {
     Docker,
     /// Run the agent as a service.
     Agent,
-    /// Let other hosts through the firewall.
-    Open(Firewall),
+    /// Open ports in the firewall.
+    Open(Firewall, Vec<Port>),
     /// Create a cluster.
     Create,
     /// Join the cluster.
@@ -40,8 +57,7 @@ impl Step {
             Self::Packages { names, .. } => format!("install the packages {}", names.join(", ")),
             Self::Docker => "start Docker".to_owned(),
             Self::Agent => "run the agent as a service".to_owned(),
-            Self::Open(Firewall::Ufw) => format!("open UDP port {DEFAULT_PORT} in ufw"),
-            Self::Open(Firewall::Firewalld) => format!("open UDP port {DEFAULT_PORT} in firewalld"),
+            Self::Open(firewall, ports) => format!("open {} in {firewall}", Port::list(ports)),
             Self::Create => "create a cluster".to_owned(),
             Self::Join => "join the cluster".to_owned(),
         }
@@ -63,8 +79,8 @@ pub(super) struct Wanted<'w> {
     pub(super) program: &'w Program,
     /// Whether to install Docker where it is missing.
     pub(super) install_docker: bool,
-    /// Unix time of this machine.
-    pub(super) now: u64,
+    /// Unix time of this machine before and after the survey, which can take long.
+    pub(super) surveyed: (u64, u64),
     /// Ids of the cluster's hosts, or `None` for the machine that creates the cluster.
     pub(super) members: Option<&'w BTreeSet<HostId>>,
 }
@@ -103,17 +119,26 @@ pub(super) fn steps(
     if survey.program.as_ref() != Some(&wanted.program.hash) {
         steps.push(Step::Program);
     }
-    let (has_docker, has_nft) = (survey.docker.is_some(), survey.has_nft);
+    let has_docker = survey.docker.is_some() && !survey.lacks_docker_cli;
+    let has_nft = survey.has_nft;
     if !(has_docker && has_nft) {
-        steps.extend(family.map(|family| family.install(!has_docker, !has_nft)));
+        steps.extend(family.map(|family| family.install(survey)));
     }
     if survey.docker.as_ref().is_none_or(String::is_empty) {
         steps.push(Step::Docker);
     }
-    steps.extend(survey.firewall.map(Step::Open));
+    steps.extend(survey.firewall.map(|firewall| Step::Open(firewall, ports(survey))));
     let last = if wanted.members.is_some() { Step::Join } else { Step::Create };
     steps.extend([Step::Agent, last]);
     Ok(steps)
+}
+
+/// Returns the ports that muster may need, except for those that would expose another program.
+fn ports(survey: &Survey) -> Vec<Port> {
+    let [udp, tcp] = Port::of_agent(DEFAULT_PORT);
+    let web = Port::of_ingress().into_iter().chain([Port::of_dashboard(dashboard::DEFAULT_PORT)]);
+    let free = [tcp].into_iter().chain(web).filter(|port| !survey.listening.contains(&port.number));
+    [udp].into_iter().chain(free).collect()
 }
 
 /// Returns all reasons why a machine cannot become a host, each with a hint.
@@ -149,6 +174,9 @@ fn reasons_against(
         Some(version) if is_old(version) => {
             refuse(format!("its Docker {version} is older than 20.10"), "upgrade Docker");
         }
+        Some(_) if survey.lacks_docker_cli && family != Some(Family::Debian) => {
+            refuse("it has no `docker` command".to_owned(), by_hand);
+        }
         _ if family.is_none() && !survey.has_nft => {
             refuse("it has no `nft` command".to_owned(), "install the package `nftables`");
         }
@@ -162,7 +190,8 @@ fn reasons_against(
         let words = format!("it has only {} MB of free space in /var/lib", survey.free / 1000);
         refuse(words, "free at least 500 MB");
     }
-    let apart = survey.clock.abs_diff(wanted.now);
+    let (before, after) = wanted.surveyed;
+    let apart = before.saturating_sub(survey.clock).max(survey.clock.saturating_sub(after));
     if apart > CLOCK_MAX {
         let hint = "run `timedatectl set-ntp true` on the machine whose clock is wrong";
         refuse(format!("its clock differs from this machine's by {apart} s"), hint);
@@ -181,6 +210,7 @@ fn is_old(version: &str) -> bool {
 enum Family {
     Debian,
     Fedora,
+    Amazon,
     Arch,
     Suse,
 }
@@ -195,6 +225,7 @@ impl Family {
         }
         names.into_iter().find_map(|name| match name {
             "debian" | "ubuntu" => Some(Self::Debian),
+            "amzn" => Some(Self::Amazon),
             "fedora" => Some(Self::Fedora),
             "arch" => Some(Self::Arch),
             "suse" | "opensuse" => Some(Self::Suse),
@@ -202,22 +233,24 @@ impl Family {
         })
     }
 
-    fn install(self, docker: bool, nft: bool) -> Step {
+    /// Returns the step that installs what a machine lacks.
+    fn install(self, survey: &Survey) -> Step {
         let package = match self {
             Self::Debian => "docker.io",
             Self::Fedora => "moby-engine",
-            Self::Arch | Self::Suse => "docker",
+            Self::Amazon | Self::Arch | Self::Suse => "docker",
         };
-        let names = [(docker, package), (nft, "nftables")];
+        let names = [
+            (survey.docker.is_none(), package),
+            (survey.lacks_docker_cli, "docker-cli"),
+            (!survey.has_nft, "nftables"),
+        ];
         let names: Vec<&str> =
             names.into_iter().filter(|(is_missing, _)| *is_missing).map(|(_, name)| name).collect();
         let all = names.join(" ");
         let command = match self {
-            Self::Debian => format!(
-                "export DEBIAN_FRONTEND=noninteractive; apt-get update -qq && \
-                 apt-get install -y -qq -o DPkg::Lock::Timeout=120 {all}"
-            ),
-            Self::Fedora => format!("dnf install -y -q {all}"),
+            Self::Debian => format!("packages='{all}'{APT}"),
+            Self::Fedora | Self::Amazon => format!("dnf install -y -q {all}"),
             Self::Arch => format!("pacman -Sy --noconfirm --needed {all}"),
             Self::Suse => format!("zypper --non-interactive install {all}"),
         };
@@ -249,8 +282,12 @@ mod tests {
 
     fn words(survey: &Survey, install_docker: bool) -> Result<Vec<String>, String> {
         let (program, members) = (program(), BTreeSet::new());
-        let wanted =
-            Wanted { program: &program, install_docker, now: 1010, members: Some(&members) };
+        let wanted = Wanted {
+            program: &program,
+            install_docker,
+            surveyed: (900, 1010),
+            members: Some(&members),
+        };
         let steps = steps("pi", survey, &wanted).map_err(|error| error.to_string())?;
         Ok(steps.iter().map(Step::words).collect())
     }
@@ -266,8 +303,36 @@ mod tests {
         let install = ["install the packages docker.io, nftables", "start Docker"];
         assert_eq!(words(&bare, true).unwrap(), [&install[..], &joins].concat());
         let closed = Survey { firewall: Some(Firewall::Ufw), ..current };
-        let open = ["open UDP port 7400 in ufw"];
+        let open = ["open 7400/udp, 7400/tcp, 80/tcp, 443/tcp, 7443/tcp in ufw"];
         assert_eq!(words(&closed, false).unwrap(), [&open[..], &joins].concat());
+    }
+
+    #[test]
+    fn ports_of_other_programs_stay_closed() {
+        let survey = Survey { listening: vec![22, 80, 7443], ..good() };
+        assert_eq!(Port::list(&ports(&survey)), "7400/udp, 7400/tcp, 443/tcp");
+    }
+
+    #[test]
+    fn packages_have_the_names_of_the_distribution() {
+        let check = |survey: Survey, expected: &str| {
+            assert_eq!(
+                words(&survey, true).unwrap()[1],
+                format!("install the packages {expected}")
+            );
+        };
+        check(Survey { docker: None, distribution: "fedora".into(), ..good() }, "moby-engine");
+        check(Survey { docker: None, distribution: "amzn fedora".into(), ..good() }, "docker");
+        check(
+            Survey { docker: Some(String::new()), lacks_docker_cli: true, ..good() },
+            "docker-cli",
+        );
+    }
+
+    #[test]
+    fn a_slow_survey_is_not_blamed_on_the_clock() {
+        assert!(words(&Survey { clock: 900, ..good() }, false).is_ok());
+        assert!(words(&Survey { clock: 1071, ..good() }, false).is_err());
     }
 
     #[test]
@@ -284,7 +349,7 @@ mod tests {
         check(
             several,
             "`pi`: another program uses UDP port 7400; \
-             `pi`: its clock differs from this machine's by 1009 s",
+             `pi`: its clock differs from this machine's by 899 s",
         );
         let no_docker =
             Survey { docker: None, distribution: "rocky rhel centos fedora".into(), ..good() };

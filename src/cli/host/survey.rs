@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use super::ssh::Machine;
 use crate::api::Node;
 use crate::cli::errors::CliError;
+use crate::doctor::Firewall;
 
 /// Where the program is installed.
 pub(super) const PROGRAM: &str = "/usr/local/bin/muster";
@@ -23,6 +24,7 @@ say addresses "$(ip -o address 2>/dev/null | awk '{ sub("/.*", "", $4); printf "
 if [ -r /etc/os-release ]; then . /etc/os-release; say distribution "$ID $ID_LIKE"; fi
 if [ -d /run/systemd/system ]; then say systemd yes; fi
 if has docker; then say docker "$(docker version --format '{{.Server.Version}}' 2>/dev/null || echo stopped)"; fi
+if ! has docker && has dockerd; then say docker stopped; say docker-cli missing; fi
 if has nft; then say nft yes; fi
 if has ufw && ufw status | grep -q 'Status: active'; then say firewall ufw; fi
 if has firewall-cmd && firewall-cmd --state >/dev/null 2>&1; then say firewall firewalld; fi
@@ -37,17 +39,13 @@ if [ -d /run/systemd/system ]; then
   fi
 fi
 if [ ! -S /run/muster.sock ] && has ss && [ -n "$(ss -Hlun 'sport = :7400')" ]; then say port used; fi
+if has ss; then
+  say listening "$(ss -Hltnp | awk '!/"muster"|"exe"/ { sub(".*:", "", $4); printf "%s ", $4 }')"
+fi
 echo nodes
 if has muster; then muster --socket /run/muster.sock nodes --json 2>/dev/null; fi
 exit 0
 "#;
-
-/// A firewall that needs a rule for the agent's port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Firewall {
-    Ufw,
-    Firewalld,
-}
 
 /// State of a machine.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -68,6 +66,8 @@ pub(super) struct Survey {
     pub(super) has_systemd: bool,
     /// Version of Docker; empty if it does not run, and `None` if it is not installed.
     pub(super) docker: Option<String>,
+    /// Whether it has Docker's engine, but not the `docker` command.
+    pub(super) lacks_docker_cli: bool,
     pub(super) has_nft: bool,
     pub(super) firewall: Option<Firewall>,
     /// Hash of the installed program.
@@ -78,6 +78,8 @@ pub(super) struct Survey {
     pub(super) service_hash: Option<String>,
     /// Whether another program uses the agent's port.
     pub(super) port_is_used: bool,
+    /// TCP ports on which other programs listen.
+    pub(super) listening: Vec<u16>,
     /// The hosts of its cluster, if it has one.
     pub(super) nodes: Vec<Node>,
 }
@@ -119,6 +121,7 @@ impl Survey {
                 "systemd" => survey.has_systemd = true,
                 "docker" if value == "stopped" => survey.docker = Some(String::new()),
                 "docker" => survey.docker = Some(value.to_owned()),
+                "docker-cli" => survey.lacks_docker_cli = true,
                 "nft" => survey.has_nft = true,
                 "firewall" if value == "ufw" => survey.firewall = Some(Firewall::Ufw),
                 "firewall" => survey.firewall = Some(Firewall::Firewalld),
@@ -129,6 +132,10 @@ impl Survey {
                 }
                 "service-hash" => survey.service_hash = Some(value.to_owned()),
                 "port" => survey.port_is_used = true,
+                "listening" => {
+                    let all = value.split_whitespace();
+                    survey.listening = all.filter_map(|port| port.parse().ok()).collect();
+                }
                 _ => {}
             }
         }
@@ -146,7 +153,7 @@ mod tests {
     fn what_a_machine_lacks_has_no_line() {
         let said = "system Linux\nmachine aarch64\nname pi\nclock 1700000000\nfree 4000000\n\
                     addresses 127.0.0.1 10.0.0.7 fe80::1 \ndistribution raspbian debian\nsystemd yes\n\
-                    docker stopped\nfirewall ufw\nnodes\n";
+                    docker stopped\nfirewall ufw\nlistening 22 80 \nnodes\n";
         let expected = Survey {
             system: "Linux".to_owned(),
             machine: "aarch64".to_owned(),
@@ -158,6 +165,7 @@ mod tests {
             has_systemd: true,
             docker: Some(String::new()),
             firewall: Some(Firewall::Ufw),
+            listening: vec![22, 80],
             ..Survey::default()
         };
         assert_eq!(Survey::parse(said), expected);

@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 
 use super::ssh::{Machine, quoted};
 use super::steps::{Program, Step};
-use super::survey::{Firewall, PROGRAM};
+use super::survey::PROGRAM;
 use crate::api::Status;
 use crate::cli::errors::CliError;
 use crate::cli::line::Line;
-use crate::config::DEFAULT_PORT;
 use crate::model::sha256_hex;
 
 /// Writes standard input to `$path` if it is a program that runs there.
@@ -118,7 +117,7 @@ pub(super) async fn prepare(
             Step::Packages { command, .. } => Some(command.clone()),
             Step::Docker => Some("systemctl enable --now docker".to_owned()),
             Step::Agent => Some(format!("{PROGRAM} agent install")),
-            Step::Open(firewall) => Some(open(*firewall)),
+            Step::Open(firewall, ports) => Some(firewall.open_script(ports)),
         };
         line.say(&step.words());
         match script {
@@ -127,26 +126,6 @@ pub(super) async fn prepare(
         }
     }
     Ok(())
-}
-
-/// Returns the command that opens the port of the agent.
-fn open(firewall: Firewall) -> String {
-    match firewall {
-        Firewall::Ufw => format!("ufw allow {DEFAULT_PORT}/udp"),
-        Firewall::Firewalld => format!(
-            "firewall-cmd --permanent --add-port={DEFAULT_PORT}/udp && firewall-cmd --reload"
-        ),
-    }
-}
-
-/// Returns the command that closes the port again.
-pub(super) fn close(firewall: Firewall) -> String {
-    match firewall {
-        Firewall::Ufw => format!("ufw delete allow {DEFAULT_PORT}/udp"),
-        Firewall::Firewalld => format!(
-            "firewall-cmd --permanent --remove-port={DEFAULT_PORT}/udp && firewall-cmd --reload"
-        ),
-    }
 }
 
 /// Creates a cluster on a machine.
