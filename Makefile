@@ -1,7 +1,8 @@
 # Everything a developer runs. Thin: what takes more than a line is in a script below tests/.
 .DEFAULT_GOAL := help
-.PHONY: help setup nextest images releases build test test-docker28 test-engines test-upgrade chaos lint check docs
-.PHONY: parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz clean
+.PHONY: help setup nextest images releases build test test-docker28 test-engines test-upgrade test-machines chaos lint
+.PHONY: check docs parity behave export-check demo lab bench examples proxies api-fuzz package conform sim scale fuzz
+.PHONY: clean
 
 export PATH := $(PATH):$(CURDIR)/target/tools/bin
 
@@ -20,6 +21,7 @@ SECONDS ?= 60
 PART ?=
 EXAMPLE ?=
 TESTS ?=
+FIREWALLS ?= ufw firewalld
 
 # The profiles are in .config/nextest.toml. Tests that skip themselves are listed at the end (tests/support/skip.rs).
 SKIPPED = $(or $(CARGO_TARGET_DIR),target)/tmp/skipped
@@ -61,6 +63,9 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 	@$(call nextest,cluster,tests/lab/engine.sh run 28)
 	@$(call nextest,engine,tests/lab/engine.sh run 28-containerd)
 	@$(call nextest,engine,tests/lab/engine.sh run 26)
+
+test-machines: setup $(if $(MUSTER),,build) ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
+	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/debug/muster) &&) true
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
 CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)

@@ -1,0 +1,232 @@
+#!/usr/bin/env bash
+# Follows the guides from a laptop, on three fresh Debian machines with a firewall (`tests/lab/machines.sh`). Only
+# `muster host add` sets them up, so the agent runs under its real unit.
+set -euo pipefail
+
+HERE=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
+source "$HERE/../lab/lib.sh"
+readonly HERE FIREWALL=${1:?usage: run.sh ufw|firewalld PROGRAM}
+PROGRAM=$(realpath "${2:?usage: run.sh ufw|firewalld PROGRAM}")
+readonly PROGRAM NET=10.88.1 MACHINES=(1 2 3)
+WORK=$(mktemp -d)
+
+machines() { "$LAB_SCRIPTS/machines.sh" "$@"; }
+on() { machines ssh "$@"; }
+laptop() { machines laptop "$@"; }
+muster() { (cd "$HERE/site" && laptop "$WORK/muster" "$@"); }
+
+clean_up() {
+  if (($? != 0)); then
+    tail -n 30 "$WORK/log" >&2 || true
+    for n in "${MACHINES[@]}"; do on "$n" journalctl --no-pager -u muster -n 15 >&2 || true; done
+  fi
+  machines down
+  rm -rf "$WORK"
+}
+
+fail() {
+  echo "FAILED with $FIREWALL: $1" >&2
+  exit 1
+}
+
+# Runs a command that must succeed.
+step() { # WHAT COMMAND…
+  "${@:2}" >"$WORK/log" 2>&1 || fail "$1"
+  echo "ok: $1"
+}
+
+# Waits until a condition holds.
+check() { step "$1" await 180 "${@:2}"; } # WHAT CONDITION…
+
+prints() { # TEXT COMMAND…
+  local output
+  output=$("${@:2}") && diff <(echo "$1") <(echo "$output")
+}
+
+mentions() { # TEXT COMMAND…
+  local output
+  output=$("${@:2}" 2>&1) || true
+  echo "$output"
+  [[ $output == *"$1"* ]]
+}
+
+fails() { ! "$@"; }
+
+get() { laptop curl -fsSk -m 5 "$@"; }
+
+# --- the machines -------------------------------------------------------------------------------
+
+# The user's own rule for port 443 must outlive muster.
+enable_firewall() { # N
+  case $FIREWALL in
+    ufw) on "$1" 'ufw allow 22/tcp && ufw allow 443/tcp && ufw --force enable' ;;
+    firewalld) on "$1" 'systemctl enable --now firewalld && firewall-cmd --permanent --add-service=https &&
+      firewall-cmd --reload && systemctl restart docker' ;;
+    *) fail "unknown firewall" ;;
+  esac
+}
+
+close_port() { # N PORT
+  case $FIREWALL in
+    ufw) on "$1" ufw delete allow "$2" ;;
+    firewalld) on "$1" "firewall-cmd --permanent --service=muster --remove-port=$2 && firewall-cmd --reload" ;;
+  esac
+}
+
+reload_firewall() { # N
+  case $FIREWALL in
+    ufw) on "$1" ufw reload ;;
+    firewalld) on "$1" systemctl restart firewalld ;;
+  esac
+}
+
+prepare() { # N
+  enable_firewall "$1" &&
+    "$LAB_SCRIPTS/images.sh" save busybox:1 restic/restic:0.18.1 | on "$1" docker load &&
+    on "$1" 'mkdir /tmp/shared && echo shared >/tmp/shared/file' &&
+    on "$1" 'install /dev/stdin /usr/local/bin/notify' <"$HERE/notify"
+}
+
+move_docker_data() {
+  on 2 'echo "{\"data-root\": \"/home/docker\"}" >/etc/docker/daemon.json && systemctl restart docker'
+}
+
+# Prints what muster could have changed on a machine.
+footprint() { # N
+  on "$1" 'ls /sys/class/net; ip route show table all | grep -v fe80; ip rule; ip -6 rule
+    nft list tables | grep muster; iptables -S | grep -i "muster\|mst\|7400"
+    ss -Hltunp | awk "!/containerd/ { print \$1, \$5 }" | sort
+    ls -d /usr/local/bin/* /etc/sysctl.d/* /etc/muster /var/lib/muster /etc/systemd/system/muster* /run/muster* \
+      /etc/firewalld/services/* 2>/dev/null
+    ufw show added; firewall-cmd --list-all-zones 2>/dev/null | grep -E "^ *(ports|services|interfaces):"; true'
+}
+
+# --- checks -------------------------------------------------------------------------------------
+
+# The client on each machine reaches a service by its name.
+resolves_everywhere() {
+  local n
+  for n in "$@"; do
+    prints page on "$n" 'docker exec "$(docker ps -qf label=muster.service=client)" timeout 5 wget -qO- web' || return
+  done
+}
+
+is_served_everywhere() {
+  local n
+  for n in "$@"; do
+    prints page get "http://$NET.1$n:8080" &&
+      prints page get --resolve "site.lan:443:$NET.1$n" https://site.lan &&
+      prints page get -L --resolve "site.lan:80:$NET.1$n" --resolve "site.lan:443:$NET.1$n" http://site.lan &&
+      get -o /dev/null "https://$NET.1$n:7443" &&
+      prints dns get "http://$NET.1$n:53" || return
+  done
+}
+
+check_site() { # WHEN N…
+  check "$1, containers resolve names" resolves_everywhere "${@:2}"
+  check "$1, published ports, the ingress and the dashboard answer on every host" is_served_everywhere "${@:2}"
+  check "$1, systemd-resolved answers beside the published port 53" on "$2" getent hosts stub.localhost
+}
+
+in_db() { muster exec -T db sh -c "$1"; }
+
+# Prints what `doctor` finds wrong, except for what these machines really lack.
+complaints() {
+  { muster doctor --json || (($? == 1)); } | python3 -c '
+import json, sys
+lacking = ("cannot resolve names outside the cluster", "containers stop when Docker restarts", "limit support")
+for finding in json.load(sys.stdin):
+    if finding["verdict"] != "ok" and not any(text in finding["found"] for text in lacking):
+        print(finding["found"])'
+}
+
+# One of the hosts sends alerts.
+notifications() {
+  local n
+  for n in "${MACHINES[@]}"; do on "$n" cat /root/notified; done
+}
+
+has_data() { prints '2775 one' in_db 'echo $(stat -c %a /data/shared) $(cat /data/shared/log)'; }
+
+has_copy_from() { mentions "standby copy from \`$1\`" muster volume ls; } # HOST
+
+# --- the tour -----------------------------------------------------------------------------------
+
+set_up() {
+  local n
+  [[ ! -e /run/netns/muster-machines ]] || fail "machines already exist; run \`tests/lab/machines.sh down\` first"
+  trap clean_up EXIT
+  step "the machines boot" machines up "${#MACHINES[@]}"
+  step "Docker's data moves to /home on m2" move_docker_data
+  for n in "${MACHINES[@]}"; do step "m$n has a firewall" prepare "$n"; done
+  footprint 3 >"$WORK/before"
+  # Symbols are half of the program.
+  strip -o "$WORK/muster" "$PROGRAM"
+  step "host add" muster host add "${MACHINES[@]/#/root@$NET.1}"
+  step "dashboard enable" muster dashboard enable
+  step "up" muster up
+  check_site "after up" 1 2 3
+  step "doctor finds nothing" prints '' complaints
+}
+
+try_firewall() {
+  step "m3 reloads its firewall" reload_firewall 3
+  check_site "after a reload" 1 2 3
+  step "m3 closes port 80" close_port 3 80/tcp
+  step "m3 closes port 7400" close_port 3 7400/tcp
+  step "doctor finds port 80" mentions 'does not allow 80/tcp' complaints
+  step "doctor finds port 7400" mentions 'does not allow 7400/tcp' complaints
+  step "doctor --fix opens them" mentions 'opened 7400/tcp, 80/tcp' muster doctor --fix
+  check_site "after doctor --fix" 1 2 3
+  step "another program listens on m1" on 1 systemd-run python3 -m http.server -d /tmp/shared 9000
+  check "it answers locally" on 1 curl -fsS localhost:9000/file
+  step "but not to the laptop" fails get "http://$NET.11:9000/file"
+}
+
+try_unit() {
+  step "a program for alerts has a home folder, and sees /tmp" \
+    on 1 muster notify add own --command /usr/local/bin/notify
+  step "it has run" mentions shared notifications
+}
+
+try_data() {
+  step "a setgid folder is written" in_db 'mkdir -m 2775 /data/shared && echo one >/data/shared/log'
+  echo secret >"$WORK/password"
+  step "the volume moves to Docker's folder in /home" muster volume mv --replace site_data m2
+  step "backup set" muster backup set /mnt/nas --password-file "$WORK/password" --no-schedule
+  step "backup run" muster backup run
+  step "the folder is deleted" in_db 'rm -r /data/shared'
+  step "restore" muster restore -y site
+  step "the folder is back" has_data
+}
+
+try_reboot() {
+  local n
+  for n in "${MACHINES[@]}"; do step "m$n reboots" machines reboot "$n"; done
+  check_site "after rebooting all" 1 2 3
+}
+
+try_failover() {
+  step "the volume moves to m1" muster volume mv --replace site_data m1
+  check "it has a standby copy" has_copy_from m1
+  step "m1 loses its power" machines kill 1
+  check "the standby copy takes over" has_data
+  check_site "without m1" 2 3
+  step "m1 boots" machines boot 1
+  check_site "with m1 back" 1 2 3
+}
+
+try_removal() {
+  step "the volume moves to m2" muster volume mv --replace site_data m2
+  step "host rm" muster host rm "root@$NET.13"
+  check "m3 is as it was" prints "$(<"$WORK/before")" footprint 3
+  check_site "without m3" 1 2
+}
+
+set_up
+try_firewall
+try_unit
+try_data
+try_reboot
+try_failover
+try_removal
