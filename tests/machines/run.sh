@@ -178,9 +178,9 @@ try_firewall() {
   step "doctor finds port 7400" mentions 'does not allow 7400/tcp' complaints
   step "doctor --fix opens them" mentions 'opened 7400/tcp, 80/tcp' muster doctor --fix
   check_site "after doctor --fix" 1 2 3
-  step "another program listens on m1" on 1 systemd-run python3 -m http.server -d /tmp/shared 9000
-  check "it answers locally" on 1 curl -fsS localhost:9000/file
-  step "but not to the laptop" fails get "http://$NET.11:9000/file"
+  step "another program listens on m1" on 1 systemd-run python3 -m http.server -d /srv 9000
+  check "it answers locally" on 1 curl -fsS localhost:9000
+  step "but not to the laptop" fails get "http://$NET.11:9000"
 }
 
 try_unit() {
@@ -223,6 +223,23 @@ try_removal() {
   check_site "without m3" 1 2
 }
 
+# m3 joins again, now with other users of two ports.
+try_guards() {
+  step "another program listens on port 80 of m3" on 3 systemd-run python3 -m http.server -d /srv 80
+  check "it answers locally" on 3 curl -fsS localhost
+  if [[ $FIREWALL == ufw ]]; then
+    step "the user limits port 7443" on 3 ufw allow proto tcp from 192.0.2.7 to any port 22,7443
+  fi
+  step "host add" muster host add "root@$NET.13"
+  check "the ingress cannot have port 80" mentions 'does not serve all web addresses' complaints
+  step "doctor --fix" mentions checks: muster doctor --fix
+  step "the program stays unreachable" fails get "http://$NET.13"
+  if [[ $FIREWALL == ufw ]]; then
+    check "the dashboard answers locally" on 3 curl -fsSk -o /dev/null https://localhost:7443
+    step "but not to the laptop" fails get "https://$NET.13:7443"
+  fi
+}
+
 set_up
 try_firewall
 try_unit
@@ -230,3 +247,4 @@ try_data
 try_reboot
 try_failover
 try_removal
+try_guards

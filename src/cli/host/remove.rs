@@ -9,7 +9,6 @@ use crate::api::{HostChange, RemoveRequest};
 use crate::cli::apply::say_changes;
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, args, drain};
-use crate::doctor::Firewall;
 use crate::model::Availability;
 
 /// Waits until the agent has removed its containers, as it does once its host has left the cluster.
@@ -21,6 +20,14 @@ for n in $(seq 300); do
 done
 echo "error: the agent did not remove all containers" >&2
 exit 1
+"#;
+
+/// Deletes the state, the kernel settings of `doctor --fix`, and `$program` with the copies that upgrades leave.
+const DELETE: &str = r#"
+rm -rf /var/lib/muster/* /etc/muster/state.key /etc/sysctl.d/90-muster.conf || exit
+rm -f "$program" "$program.previous" "$program.new" || exit
+# They may be mount points, or have files of the user.
+rmdir /var/lib/muster /etc/muster 2>/dev/null || true
 "#;
 
 /// Remove a machine from the cluster and uninstall muster there
@@ -78,13 +85,11 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
         context.printer.say("muster would be removed; nothing was changed");
         return Ok(());
     }
-    let closed = survey.firewall.map(Firewall::close_script).unwrap_or_else(|| "true".to_owned());
-    let script = format!(
-        "if [ -x {PROGRAM} ]; then {PROGRAM} agent uninstall; fi && {closed} && \
-         rm -rf /var/lib/muster/* /etc/muster/state.key /etc/sysctl.d/90-muster.conf {PROGRAM} \
-         {PROGRAM}.previous {PROGRAM}.new && {{ rmdir /var/lib/muster /etc/muster 2>/dev/null || true; }}"
-    );
-    machine.run(&script).await?;
+    machine.run(&format!("if [ -x {PROGRAM} ]; then {PROGRAM} agent uninstall; fi")).await?;
+    if let Some(firewall) = survey.firewall {
+        machine.run(&firewall.close_script()).await?;
+    }
+    machine.run(&format!("program={PROGRAM}{DELETE}")).await?;
     let machine = &args.machine;
     context.printer.say(&format!("removed muster from `{machine}`; Docker and the volumes remain"));
     Ok(())

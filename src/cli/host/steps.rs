@@ -20,9 +20,8 @@ const APT: &str = r#"
 export DEBIAN_FRONTEND=noninteractive
 for n in $(seq 150); do
   said=$(LC_ALL=C apt-get update -qq 2>&1) && break
-  case $n:$said in 150:*) ;; *'Could not get lock'*) sleep 2; continue ;; esac
-  echo "$said" >&2
-  exit 1
+  if [ "$n" = 150 ] || ! echo "$said" | grep -q 'Could not get lock'; then echo "$said" >&2; exit 1; fi
+  sleep 2
 done
 install() { apt-get install -y -qq -o DPkg::Lock::Timeout=300 "$@"; }
 install $packages || exit

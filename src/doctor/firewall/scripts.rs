@@ -7,7 +7,8 @@ use crate::config::DEFAULT_PORT;
 /// Keeps any rule that the administrator has for a port, because it may deny the port or limit its sources.
 const OPEN_UFW: &str = r#"
 for port in $ports; do
-  grep -Eq "^### tuple ### [^ ]+ (${port#*/}|any) ${port%/*} " "$rules" || ufw allow "$port" comment muster
+  rule="^### tuple ### [a-z_-]+ (${port#*/}|any) ([0-9:,]+,)?${port%/*}(,[0-9:,]+)? .* in( |_|\$)"
+  grep -Eq "$rule" "$rules" || ufw allow "$port" comment muster
 done
 "#;
 
@@ -49,7 +50,7 @@ impl Firewall {
             Self::Ufw => OPEN_UFW,
             Self::Firewalld => OPEN_FIREWALLD,
         };
-        format!("(set -e; rules={UFW_RULES} ports='{}'{script})", ports.join(" "))
+        format!("set -e; rules={UFW_RULES} ports='{}'{script}", ports.join(" "))
     }
 
     /// Returns a script that closes the ports again, and the one that version 0.1.0 opened without marking it.
@@ -58,6 +59,6 @@ impl Firewall {
             Self::Ufw => CLOSE_UFW,
             Self::Firewalld => CLOSE_FIREWALLD,
         };
-        format!("(set -e; unmarked={DEFAULT_PORT}/udp{script})")
+        format!("set -e; unmarked={DEFAULT_PORT}/udp{script}")
     }
 }
