@@ -54,7 +54,7 @@ fn nvidia(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostD
     let has_driver =
         offers.runtimes.contains("nvidia") || HOOKS.iter().any(|hook| root.join(hook).exists());
     let mut found = Vec::new();
-    // NVIDIA's tools number GPUs in the order of their PCI addresses. Minor numbers can have another one.
+    // NVIDIA's tools number GPUs in PCI address order, which can differ from minor number order.
     for (index, folder) in entries(&root.join(NVIDIA)).into_iter().enumerate() {
         let Ok(text) = fs::read_to_string(folder.join("information")) else { continue };
         let lines = text.lines().filter_map(|line| line.split_once(':'));

@@ -88,7 +88,7 @@ impl fmt::Display for Firewall {
 }
 
 impl Firewall {
-    /// Returns those that are enabled on this machine.
+    /// Returns the firewalls that are enabled on this machine.
     pub(super) fn enabled() -> Vec<Self> {
         let ufw = fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
         let has_ufw = ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("ENABLED=yes"));
@@ -99,7 +99,7 @@ impl Firewall {
         all.into_iter().filter_map(|(firewall, is_on)| is_on.then_some(firewall)).collect()
     }
 
-    /// Returns the ports for which it has no rule that allows them.
+    /// Returns the ports that no rule allows.
     fn closed(self, ports: &[Port]) -> io::Result<Vec<Port>> {
         let (rules, allows): (String, fn(&str, Port) -> bool) = match self {
             Self::Ufw => (fs::read_to_string(UFW_RULES)?, ufw_allows),
@@ -135,7 +135,7 @@ impl Firewall {
         closed.into_iter().map(finding).collect()
     }
 
-    /// Opens those of the ports that are closed. Returns the result if it has changed something, or failed.
+    /// Opens any closed ports. Returns `None` if nothing changed.
     pub(super) fn open(self, ports: &[Port]) -> Option<Finding> {
         let open = || -> io::Result<Vec<Port>> {
             let mut closed = self.closed(ports)?;
@@ -160,7 +160,7 @@ impl Firewall {
     }
 }
 
-/// Checks whether firewalld forwards packets from containers of other hosts that arrive without a tunnel.
+/// Checks whether firewalld forwards container traffic from other hosts with the direct overlay.
 pub(super) fn examine_pool(pool: Ipv4Net) -> Option<Finding> {
     let has = |arguments: &[&str], word: &str| {
         firewall_cmd(arguments).is_ok_and(|list| list.split_whitespace().any(|one| one == word))
@@ -179,7 +179,7 @@ pub(super) fn examine_pool(pool: Ipv4Net) -> Option<Finding> {
     })
 }
 
-/// Returns the ports of firewalld's default zone, with those of the services that can matter to muster.
+/// Returns the ports of firewalld's default zone, including those of the relevant services.
 fn firewalld_ports() -> io::Result<String> {
     let mut ports = firewall_cmd(&["--list-ports"])?;
     for service in firewall_cmd(&["--list-services"])?.split_whitespace() {

@@ -71,7 +71,7 @@ pub async fn fix(agent: Standing) -> Vec<Finding> {
     blocking(move || kernel::fix(agent == Standing::Member)).await
 }
 
-/// Checks whether the firewall allows ports that only the agent knows of.
+/// Checks whether the firewall allows the ingress and dashboard ports.
 pub(crate) async fn examine_ports(ports: Vec<Port>) -> Vec<Finding> {
     if ports.is_empty() {
         return Vec::new();
@@ -106,7 +106,7 @@ fn examine_with(subject: &Subject, report: &Result<EngineReport, EngineError>) -
     findings.push(forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
     findings.push(bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
     findings.extend(kernel::limits().iter().map(Limit::judge));
-    findings.extend(firewalls(subject));
+    findings.extend(examine_firewalls(subject));
     findings.push(state(&subject.data_dir));
     let folders = report.iter().map(|report| ("images", PathBuf::from(&report.folder)));
     for (what, folder) in folders.chain([("state", subject.data_dir.clone())]) {
@@ -116,7 +116,7 @@ fn examine_with(subject: &Subject, report: &Result<EngineReport, EngineError>) -
 }
 
 /// Checks whether other hosts get through the firewall. The agent takes care of its own interfaces.
-fn firewalls(subject: &Subject) -> Vec<Finding> {
+fn examine_firewalls(subject: &Subject) -> Vec<Finding> {
     let (enabled, ports) = (Firewall::enabled(), Port::of_agent(subject.listen.port()));
     if enabled.is_empty() {
         return vec![Finding::ok("firewall", "neither `ufw` nor `firewalld` is enabled here")];

@@ -1,5 +1,5 @@
-//! Lets firewalld forward the packets that arrive through the tunnels. It has an nftables table of its own, whose
-//! rejects no rule of ours can override. Only changes its runtime configuration.
+//! Lets firewalld forward the packets that arrive through the tunnels. It has its own nftables table, and our
+//! rules cannot override its rejects. Only changes the runtime configuration.
 
 use super::{NetworkError, nft, program};
 use crate::overlay::DEVICE as TUN;
@@ -8,7 +8,7 @@ const PROGRAM: &str = "firewall-cmd";
 /// Family and name of firewalld's table.
 const TABLE: [&str; 2] = ["inet", "firewalld"];
 /// The zone that accepts everything, like the one to which Docker adds its bridges. Our own table filters first.
-const ZONE: &str = "--zone=trusted";
+const TRUSTED_ZONE: &str = "--zone=trusted";
 
 /// Keeps the TUN device in a zone.
 #[derive(Debug, Default)]
@@ -18,12 +18,13 @@ pub(super) struct Zone {
 }
 
 impl Zone {
-    /// Adds the device to [`ZONE`] if firewalld is running, unless an administrator has chosen another zone.
+    /// Adds the device to [`TRUSTED_ZONE`] if firewalld is running, unless it is already in another zone.
     pub(super) async fn ensure(&mut self) -> Result<(), NetworkError> {
         let generation = nft::generation();
         if generation.is_none() || generation != self.checked {
             if has_zone().await? == Some(false) {
-                program::run(PROGRAM, &[ZONE, &format!("--add-interface={TUN}")], None).await?;
+                program::run(PROGRAM, &[TRUSTED_ZONE, &format!("--add-interface={TUN}")], None)
+                    .await?;
             }
             self.checked = generation;
         }
@@ -31,7 +32,7 @@ impl Zone {
     }
 }
 
-/// Removes the device from [`ZONE`].
+/// Removes the device from [`TRUSTED_ZONE`].
 pub(super) async fn remove() -> Result<(), NetworkError> {
     if has_zone().await? == Some(true) {
         program::run(PROGRAM, &[&format!("--remove-interface={TUN}")], None).await?;
@@ -39,7 +40,7 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
     Ok(())
 }
 
-/// Returns whether the device is in a zone, or `None` without firewalld. Asking `firewall-cmd` would take much longer.
+/// Returns whether the device is in a zone, or `None` without firewalld. Reads nftables, as `firewall-cmd` is slow.
 async fn has_zone() -> Result<Option<bool>, NetworkError> {
     if !program::installed(PROGRAM) {
         return Ok(None);

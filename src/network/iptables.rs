@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn only_packets_of_the_cluster_to_published_ports_and_to_the_resolver_are_accepted() {
+    fn only_cluster_traffic_published_ports_and_dns_are_accepted() {
         let intent =
             NetworkIntent::new("10.208.0.0/12".parse().unwrap(), "10.208.0.0/20".parse().unwrap());
         let text = chains(&intent, Family::Ipv4);

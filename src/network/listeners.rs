@@ -12,8 +12,8 @@ use super::sockets::{is_free, is_unknown};
 use muster_core::model::Protocol;
 
 pub(super) const DNS_PORT: u16 = 53;
-/// Addresses of systemd-resolved's stub resolver. A port 53 that is published on all addresses leaves them alone.
-pub(super) const STUBS: [Ipv4Addr; 2] =
+/// Addresses of systemd-resolved's stub resolver. Publishing port 53 on all addresses excludes these.
+pub(super) const STUB_RESOLVERS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
 /// Socket states in `/proc/net`: a listening TCP socket, and an unconnected UDP socket.
@@ -47,7 +47,7 @@ pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
     }
     sockets_at(protocol, address).into_iter().any(|(local, inode)| {
         let link = format!("socket:[{inode}]");
-        if is_spared_stub(local, address) || has_open(Path::new("/proc/self/fd"), &link) {
+        if is_excluded_stub(local, address) || has_open(Path::new("/proc/self/fd"), &link) {
             return false;
         }
         if let Some(is_foreign) = known.get(&inode) {
@@ -59,9 +59,9 @@ pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
     })
 }
 
-/// Returns true if a port that is published at `address` leaves a socket at `local` alone.
-fn is_spared_stub(local: IpAddr, address: SocketAddr) -> bool {
-    is_wildcard_dns(address) && STUBS.iter().any(|stub| local == *stub)
+/// Returns true if `local` is a stub resolver address that publishing on `address` excludes.
+fn is_excluded_stub(local: IpAddr, address: SocketAddr) -> bool {
+    is_wildcard_dns(address) && STUB_RESOLVERS.iter().any(|stub| local == *stub)
 }
 
 /// Returns true for port 53 on all IPv4 addresses.
@@ -109,13 +109,13 @@ fn sockets_at(protocol: Protocol, address: SocketAddr) -> Vec<(IpAddr, String)> 
     found
 }
 
-/// Describes the program that listens there. Returns `None` for our own resolver and systemd's, which use addresses on
-/// which no port is published, for our own relay, which only uses IPv6, and for the ingress, which gives way.
+/// Describes the program that listens on the address. Ignores sockets that do not conflict with a published port: our
+/// resolver and systemd-resolved (separate addresses), our relay (IPv6 only), and the ingress (releases the port).
 fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
     let mut words = "another program".to_owned();
     let mut is_harmless = false;
     for (local, inode) in sockets_at(protocol, address) {
-        if is_spared_stub(local, address) {
+        if is_excluded_stub(local, address) {
             is_harmless = true;
             continue;
         }

@@ -45,7 +45,7 @@ impl Holder {
                 continue;
             }
             let (protocol, address) = place;
-            // Reserving it would keep our resolver and systemd's from listening on their addresses.
+            // Binding 0.0.0.0:53 would prevent our resolver and systemd-resolved from listening.
             if listeners::is_wildcard_dns(address) && !listeners::has_other(protocol, address) {
                 continue;
             }

@@ -31,7 +31,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::listeners::{DNS_PORT, STUBS};
+use super::listeners::{DNS_PORT, STUB_RESOLVERS};
 use super::nft::TABLE;
 use super::senders::{self, Joined};
 use super::spread::{port_rules, service_rules};
@@ -389,7 +389,7 @@ fn filter_chains(table: &mut Table, intent: &NetworkIntent, tunnels: Option<u16>
 
 /// Matches queries to systemd-resolved.
 fn to_stub() -> String {
-    let [first, second] = STUBS;
+    let [first, second] = STUB_RESOLVERS;
     format!("ip daddr {{ {first}, {second} }} meta l4proto {{ tcp, udp }} th dport {DNS_PORT}")
 }
 

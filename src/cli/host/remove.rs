@@ -23,10 +23,10 @@ exit 1
 "#;
 
 /// Deletes the state, the kernel settings of `doctor --fix`, and `$program` with the copies that upgrades leave.
-const DELETE: &str = r#"
+const DELETE_FILES: &str = r#"
 rm -rf /var/lib/muster/* /etc/muster/state.key /etc/sysctl.d/90-muster.conf || exit
 rm -f "$program" "$program.previous" "$program.new" || exit
-# They may be mount points, or have files of the user.
+# They may be mount points, or contain the user's files.
 rmdir /var/lib/muster /etc/muster 2>/dev/null || true
 "#;
 
@@ -89,7 +89,7 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
     if let Some(firewall) = survey.firewall {
         machine.run(&firewall.close_script()).await?;
     }
-    machine.run(&format!("program={PROGRAM}{DELETE}")).await?;
+    machine.run(&format!("program={PROGRAM}{DELETE_FILES}")).await?;
     let machine = &args.machine;
     context.printer.say(&format!("removed muster from `{machine}`; Docker and the volumes remain"));
     Ok(())

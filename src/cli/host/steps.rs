@@ -78,7 +78,7 @@ pub(super) struct Wanted<'w> {
     pub(super) program: &'w Program,
     /// Whether to install Docker where it is missing.
     pub(super) install_docker: bool,
-    /// Unix time of this machine before and after the survey, which can take long.
+    /// Local Unix time at the start and end of the survey, which can be slow.
     pub(super) surveyed: (u64, u64),
     /// Ids of the cluster's hosts, or `None` for the machine that creates the cluster.
     pub(super) members: Option<&'w BTreeSet<HostId>>,
@@ -232,7 +232,7 @@ impl Family {
         })
     }
 
-    /// Returns the step that installs what a machine lacks.
+    /// Returns the step that installs the missing packages.
     fn install(self, survey: &Survey) -> Step {
         let package = match self {
             Self::Debian => "docker.io",
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_survey_is_not_blamed_on_the_clock() {
+    fn a_slow_survey_is_not_reported_as_clock_skew() {
         assert!(words(&Survey { clock: 900, ..good() }, false).is_ok());
         assert!(words(&Survey { clock: 1071, ..good() }, false).is_err());
     }

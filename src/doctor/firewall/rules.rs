@@ -1,9 +1,9 @@
-//! Tells from the rules of a firewall whether it allows a port. Pure.
+//! Checks whether firewall rules allow a port. Pure.
 
 use super::Port;
 
-/// Returns true if ufw's `user.rules` allow the port from any source or from some. The first rule for all sources
-/// decides.
+/// Returns true if ufw's `user.rules` allow the port from at least one source. An earlier rule that denies all
+/// sources takes precedence.
 pub(super) fn ufw_allows(rules: &str, port: Port) -> bool {
     for rule in rules.lines().filter(|line| line.starts_with("-A ufw-user-input ")) {
         let words: Vec<&str> = rule.split_whitespace().collect();

@@ -26,7 +26,7 @@ firewall-cmd --quiet --permanent --add-service=muster
 firewall-cmd --quiet $(printf -- '--add-port=%s ' $ports)
 "#;
 
-/// Does not reload it either. Docker would add the rules of deleted networks again.
+/// Does not reload firewalld, which would make Docker restore the rules of deleted networks.
 const CLOSE_FIREWALLD: &str = r#"
 ports=$unmarked
 if [ -e /etc/firewalld/services/muster.xml ]; then

@@ -102,7 +102,7 @@ fn a_container_continues_after_a_pause_while_commands_start_in_it() {
     }
 }
 
-/// Agents let the pause for a standby copy begin as soon as `open` has returned.
+/// A standby update may pause the container as soon as `open` returns.
 #[test]
 fn a_container_can_be_paused_right_after_an_exec() {
     let lab = Lab::start(1);

@@ -148,8 +148,7 @@ impl Cluster {
         self.labelled(host, &format!("{SERVICE_LABEL}={service}"))
     }
 
-    /// Runs a script in the container of a service with `docker exec`, which does not wait while the update of a standby
-    /// copy pauses the container.
+    /// Runs a script in a service's container with `docker exec`. Retries while a standby update has it paused.
     #[track_caller]
     pub(crate) fn docker_exec(&self, host: &str, service: &str, script: &str) -> String {
         let id = self.containers(host, service).remove(0);
