@@ -1,5 +1,5 @@
-//! Detects reverse proxies that have only just started. The first plan of an app with labels decides for good whether
-//! the ingress serves them, so it cannot rely on the periodic reports of the hosts.
+//! Detects reverse proxies that have only just started or stopped. The first plan of an app with labels, and that of a
+//! handover, decide whether the ingress serves them, so they cannot rely on the periodic reports of the hosts.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::logic::proxies::has_label_routes;
-use crate::model::{HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
+use crate::model::{HANDOVER_COMMAND, HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
 
 /// Polling interval while the facts of a host are on their way.
 const POLL: Duration = Duration::from_millis(50);
 
 impl<E: Engine> Agent<E> {
-    /// If a revision brings an app's first labels, waits until this host knows of every proxy that is running. Skips
-    /// hosts that do not respond or are too old.
+    /// If a revision brings an app's first labels or hands them over, waits until this host knows which proxies are
+    /// running. Skips hosts that do not respond or are too old.
     pub(super) async fn detect_proxies(
         &self,
         cluster: &Cluster<E>,
@@ -30,23 +30,25 @@ impl<E: Engine> Agent<E> {
         if !runs_labels(revision) {
             return Ok(());
         }
-        let app = revision.app.clone();
+        let (app, is_handover) =
+            (revision.app.clone(), revision.origin.command == HANDOVER_COMMAND);
         let hosts = cluster.core.look(move |core| match core.state().winner(&app) {
-            Some(current) if runs_labels(current) => Vec::new(),
+            Some(current) if runs_labels(current) && !is_handover => Vec::new(),
             Some(_) | None => alive(core),
         });
         let has_proxy = async |host: HostId| {
             let has = match host == cluster.host {
                 true => cluster.has_proxy().await,
-                false => {
-                    let answer = self.ask(cluster, &host, &Request::CheckProxy, ASK).await;
-                    matches!(answer, Ok(Answer::HasProxy(true)))
-                }
+                false => match self.ask(cluster, &host, &Request::CheckProxy, ASK).await {
+                    Ok(Answer::HasProxy(has)) => has,
+                    Ok(_) | Err(_) => return None,
+                },
             };
-            has.then_some(host)
+            Some((host, has))
         };
-        for host in ask_all(hosts.await?, ASK, has_proxy).await.into_iter().flatten().flatten() {
-            cluster.await_proxy(&host).await?;
+        let answers = ask_all(hosts.await?, ASK, has_proxy).await;
+        for (host, has_proxy) in answers.into_iter().flatten().flatten() {
+            cluster.await_report(&host, has_proxy).await?;
         }
         Ok(())
     }
@@ -59,18 +61,19 @@ impl<E> Cluster<E> {
         self.core.look(|core| reports_proxy(core.facts())).await.unwrap_or_default()
     }
 
-    /// Waits until the facts of a host show its proxy.
-    async fn await_proxy(&self, host: &HostId) -> Result<(), ApiError> {
+    /// Waits until the facts of a host agree with its answer.
+    async fn await_report(&self, host: &HostId, has_proxy: bool) -> Result<(), ApiError> {
         let deadline = Instant::now() + ASK;
         loop {
             let host = host.clone();
             let unreported = move |core: &Core| {
                 let facts = core.view().hosts.get(&host)?.facts;
-                (!reports_proxy(facts)).then(|| facts.name.clone())
+                (reports_proxy(facts) != has_proxy).then(|| facts.name.clone())
             };
             let Some(name) = self.core.look(unreported).await? else { return Ok(()) };
             if Instant::now() > deadline {
-                let message = format!("a program has just taken port 80 or 443 on host `{name}`");
+                let message =
+                    format!("a program has just opened or closed port 80 or 443 on host `{name}`");
                 return Err(ApiError::cluster(message).hint("try again in a moment"));
             }
             sleep(POLL).await;

@@ -137,6 +137,16 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
 }
 
 #[test]
+fn sites_can_be_handed_over_as_soon_as_their_proxy_has_stopped() {
+    let cluster = Cluster::form(1);
+    cluster.load("h1", &["busybox:1"]);
+    let line = "docker run -d --name own -p 80:80 busybox:1 httpd -f && MUSTER up --no-monitor && \
+                docker rm -f own && MUSTER ingress serve app";
+    cluster.shell("h1", &cluster.compose("app", APP), line).success();
+    await_status(&cluster, &["h1"], NOTES, "200");
+}
+
+#[test]
 fn a_proxy_that_has_just_started_keeps_labels_off_all_hosts() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
