@@ -11,7 +11,7 @@ mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::end::{Course, course, failed, left_over, started, watched};
+use self::end::{Course, course, failed, left_over, started, stuck_networks, watched};
 pub use self::nodes::nodes;
 use self::replicas::{image, parse_replica};
 use self::rollouts::{rollout, targets_now};
@@ -79,7 +79,10 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     let watched = if settled { None } else { watched(&view, revision, plan) };
     let watched = watched.into_iter().flatten().collect();
     let failed = failed(&view, revision, plan);
-    let warnings = plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default();
+    let warnings = match revision.intent {
+        Intent::Run => plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default(),
+        Intent::Remove | Intent::RemoveWithVolumes => stuck_networks(&view, app),
+    };
     Ok(AppDetail {
         summary,
         replicas,

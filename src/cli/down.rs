@@ -107,6 +107,9 @@ pub(super) async fn remove(
     if let (Wait::UpTo(timeout), true) = (wait, volumes && applied.submitted.changed) {
         await_deletion(app, begun + timeout, context).await?;
     }
+    for warning in applied.app.iter().flat_map(|detail| &detail.warnings) {
+        context.printer.warn(warning);
+    }
     if context.json {
         context.printer.json(&applied)?;
     }

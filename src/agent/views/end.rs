@@ -263,16 +263,32 @@ fn ends(target: &Target<'_>) -> bool {
     target.deployment.life == Life::OneShot && target.deployment.gang.is_none()
 }
 
-/// Returns an address block that a live host still uses for a network of the app.
+/// Returns a network of the app that a live host is still removing.
 fn network_left<'c>(core: &'c Core, app: &AppName) -> Option<&'c NetworkName> {
     core.state().facts().find_map(|(owner, key, fact)| match (key, fact) {
         (RecordKey::Host, Fact::Host(facts))
-            if core.membership().liveness(owner) != Liveness::Dead =>
+            if core.membership().liveness(owner) != Liveness::Dead
+                && !facts.stuck_networks.values().any(|owner| owner == app) =>
         {
             facts.blocks.iter().find(|block| block.app == *app).map(|block| &block.network)
         }
         _ => None,
     })
+}
+
+/// Returns a warning for each network of a removed app that Docker refuses to delete.
+pub(super) fn stuck_networks(view: &ClusterView<'_>, app: &AppName) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for facts in view.hosts.values().map(|host| host.facts) {
+        for (network, _) in facts.stuck_networks.iter().filter(|(_, owner)| *owner == app) {
+            warnings.push(format!(
+                "network `{network}` stays on host `{}` until Docker releases it: disconnect other \
+                 containers from it, or restart Docker if there are none",
+                facts.name
+            ));
+        }
+    }
+    warnings
 }
 
 /// Returns true if there is a failure that needs a user: a one-shot service failed, a container cannot be created, or a

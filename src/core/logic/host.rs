@@ -8,6 +8,7 @@ mod exit_reasons;
 mod hold;
 mod hooks;
 mod names;
+mod networks;
 mod pod;
 mod reload;
 mod size;
@@ -776,23 +777,6 @@ impl HostMachine {
             }
         }
         self.health.follow(now, &all);
-    }
-
-    /// Removes the networks of removed apps, once their containers are gone.
-    fn remove_networks(
-        &mut self,
-        now: Moment,
-        known: &BTreeMap<AppName, Known>,
-        out: &mut Vec<(OperationId, Operation)>,
-    ) {
-        let gone = self.seen.networks.iter().filter(|(_, app)| {
-            known.get(app).is_some_and(|known| known.intent != Intent::Run)
-                && !self.has_containers(app)
-        });
-        let gone: Vec<String> = gone.map(|(name, _)| name.clone()).collect();
-        for name in gone {
-            self.remove_object(now, format!("n/{name}"), Operation::RemoveNetwork { name }, out);
-        }
     }
 
     fn has_containers(&self, app: &AppName) -> bool {

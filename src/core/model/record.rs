@@ -298,6 +298,9 @@ pub struct HostFacts {
     /// The address block of each network, by app and network.
     #[serde(default)]
     pub blocks: Vec<NetworkBlock>,
+    /// Networks of removed apps that Docker refuses to delete, by Docker name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stuck_networks: BTreeMap<String, AppName>,
 }
 
 impl HostFacts {
@@ -338,6 +341,7 @@ impl HostFacts {
             volumes: BTreeSet::new(),
             images: BTreeSet::new(),
             blocks: Vec::new(),
+            stuck_networks: BTreeMap::new(),
         }
     }
 }

@@ -4,7 +4,7 @@ use muster::api::AppDetail;
 use muster::model::Phase;
 
 use crate::network::overlay::python;
-use crate::support::Cluster;
+use crate::support::{Cluster, LATER, PAGE, PORT, wait_for};
 
 /// `app` is on the first host, and on three networks. Each network has a server on each host; so has one that
 /// `app` is not on. `eager` connects as soon as it runs, and does not try twice.
@@ -120,4 +120,22 @@ fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else
         refused(host, "db", &[("vault", "secret"), ("app", "api"), ("app", "secret")]);
         refused(host, "vault", &[("db", "backend"), ("app", "api"), ("app", "backend")]);
     }
+}
+
+#[test]
+fn down_warns_about_a_network_that_docker_refuses_to_remove() {
+    let cluster = Cluster::form(1);
+    cluster.load("h1", &["busybox:1"]);
+    let folder = cluster.compose("page", PAGE);
+    let shell = |line: &str| cluster.shell("h1", &folder, line);
+    shell("MUSTER up --no-monitor").success();
+    shell("docker run -d --name guest --network page_default busybox:1 sleep 1d").success();
+    let down = shell("MUSTER down");
+    let warning = "network `page_default` stays on host `h1`";
+    assert!(down.code == 0 && down.stderr.contains(warning), "{down:?}");
+
+    shell("MUSTER up --no-monitor").success();
+    wait_for("the app uses it again", LATER, || cluster.page("h1", PORT).is_some());
+    shell("MUSTER down && docker rm -f guest").success();
+    wait_for("it is removed", LATER, || shell("docker network inspect page_default").code == 1);
 }

@@ -328,6 +328,7 @@ impl Core {
         facts.own_addresses.clone_from(&self.own_addresses);
         facts.ingress_problems.clone_from(&self.ingress_problems);
         facts.steps_aside = self.steps_aside;
+        facts.stuck_networks = self.machine.stuck_networks();
         facts.state_problems = self.state_problems();
         let record = self.state.write(RecordKey::Host, &Fact::Host(Box::new(facts)));
         self.write_record(record, out);

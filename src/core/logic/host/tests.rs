@@ -510,6 +510,24 @@ fn objects_of_a_removed_app_go_after_its_containers() {
 }
 
 #[test]
+fn a_network_that_docker_keeps_is_stuck_until_its_app_runs_again() {
+    let mut bench = Bench::new(&[]);
+    bench.known.insert(app(), Known { intent: Intent::Remove, ..Known::default() });
+    let networks = vec![("n".to_owned(), app())];
+    bench.machine.handle_observed(Observation { networks, ..Observation::default() });
+    for attempt in 1..=8 {
+        let removal = bench.step();
+        assert_eq!(words(&removal), ["remove network n"]);
+        bench.finish(removal[0].0, Err("has active endpoints"));
+        assert_eq!(bench.machine.stuck_networks().contains_key("n"), attempt >= 6);
+        bench.wait(60_000);
+    }
+    bench.want(&[]);
+    bench.step();
+    assert!(bench.machine.stuck_networks().is_empty());
+}
+
+#[test]
 fn anonymous_volumes_stay_as_long_as_their_replica() {
     let mut bench = Bench::new(&[assignment(1, 2)]);
     let own_volumes = vec![("own".to_owned(), assignment(1, 1).replica)];
