@@ -5,8 +5,10 @@ set -euo pipefail
 COMPAT=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 REPOSITORY=$(realpath "$COMPAT/../..")
 CACHE=$(realpath -m "${MUSTER_RELEASED_CACHE:-$REPOSITORY/target/released}")
+# A release never changes, so all checkouts share its program.
+PROGRAMS=$(realpath -m "${MUSTER_RELEASED_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/muster/released}")
 RELEASE=${2:-}
-readonly COMPAT REPOSITORY CACHE RELEASE SOURCE=$CACHE/source
+readonly COMPAT REPOSITORY CACHE PROGRAMS RELEASE SOURCE=$CACHE/source
 
 usage() {
   cat >&2 <<USAGE
@@ -14,7 +16,7 @@ usage: released.sh COMMAND RELEASE
   program   build the release unless the cache has it, and print the path of the program
   record    write the tables in tests/compat/releases/RELEASE with the release itself
 releases: $(cd "$COMPAT/releases" && echo *)
-environment: MUSTER_RELEASED_CACHE (target/released), CARGO (cargo)
+environment: MUSTER_RELEASED_CACHE (target/released for builds, ~/.cache/muster/released for programs), CARGO (cargo)
 USAGE
   exit 2
 }
@@ -51,14 +53,14 @@ in_source() { # ARGUMENT… of cargo
 }
 
 cmd_program() {
-  local program=$CACHE/muster-$RELEASE
+  local program=$PROGRAMS/muster-$RELEASE
   [[ -x $program ]] || lock_cache
   # Another process may have built it while this one waited for the lock.
   if [[ ! -x $program ]]; then
     fetch_source
     in_source build --locked --package muster --bin muster >&2
-    cp "$CACHE/target/debug/muster" "$program.new"
-    mv "$program.new" "$program"
+    install -D "$CACHE/target/debug/muster" "$program.$$"
+    mv "$program.$$" "$program"
   fi
   echo "$program"
 }

@@ -73,7 +73,8 @@ impl Cluster {
     /// The same with any version of muster.
     pub(crate) fn start_program(&self, host: &str, program: &str, options: &[&str]) {
         // Many labs share few cores. Without priority, agents would miss each other's probes.
-        let agent = ["nice", "-n", "-10", program, "agent"];
+        let nice = repository_file("tests/lab/nice.sh");
+        let agent = [nice.to_str().expect("the path is text"), "-10", program, "agent"];
         self.spawn_in(host, "agent", Path::new("/"), &[&agent, options].concat());
         let socket = self.docker_socket(host).0.join("run/muster.sock");
         wait_for(&format!("the agent of {host} answers"), SOON, || {
