@@ -21,6 +21,8 @@ const PORT: u16 = 514;
 const PORT_TLS: u16 = 6514;
 /// Loki's push API, unless the URL has a path.
 const PUSH: &str = "/loki/api/v1/push";
+/// The tenant that Loki itself uses without `auth_enabled`.
+const DEFAULT_TENANT: &str = "fake";
 /// Maximum size of a syslog message over UDP in bytes, which is rsyslog's default. Longer ones are truncated.
 const DATAGRAM_MAX: usize = 8096;
 
@@ -62,6 +64,12 @@ impl Target {
             }
         })
     }
+}
+
+/// Returns the tenant, which Loki requires by default. With a login, the gateway in front of Loki sets it.
+fn tenant(url: &Url) -> Option<String> {
+    let given = url.query_pairs().find(|(key, _)| key == "tenant").map(|(_, name)| name.into());
+    given.or_else(|| url.username().is_empty().then(|| DEFAULT_TENANT.to_owned()))
 }
 
 /// Returns the URL of a sink without credentials.
@@ -108,7 +116,11 @@ impl Sink {
                         Some(endpoint) => endpoint,
                         None => endpoint.insert(Endpoint::new(url.clone())?),
                     };
-                    endpoint.post("application/json", &[], formats::loki(entries)).await
+                    let tenant = tenant(url);
+                    let header = tenant.as_deref().map(|tenant| ("X-Scope-OrgID", tenant));
+                    endpoint
+                        .post("application/json", header.as_slice(), formats::loki(entries))
+                        .await
                 }
                 Target::File(path) => append(path, entries).await.map_err(|error| {
                     SendError::Failed(format!("cannot write `{}`: {error}", path.display()))
@@ -178,6 +190,18 @@ mod tests {
         }
         for wrong in ["", "nas:514", "http://nas:3100", "file://all.jsonl", "syslog+tcp://"] {
             assert!(Target::parse(wrong).unwrap_err().starts_with("invalid URL: use"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn loki_gets_a_tenant_unless_a_login_implies_one() {
+        for (url, expected) in [
+            ("http://nas:3100", Some("fake")),
+            ("http://nas:3100?tenant=home", Some("home")),
+            ("https://1:key@nas", None),
+            ("https://1:key@nas/push?tenant=home", Some("home")),
+        ] {
+            assert_eq!(tenant(&Url::parse(url).unwrap()).as_deref(), expected, "{url}");
         }
     }
 }
