@@ -7,10 +7,14 @@ use std::time::Duration;
 use crab_nat::{InternetProtocol, PortMappingOptions, TimeoutConfig};
 use igd_next::aio::Gateway;
 use igd_next::aio::tokio::{Tokio, search_gateway};
-use igd_next::{PortMappingProtocol, SearchOptions};
+use igd_next::{AddAnyPortError, AddPortError, PortMappingProtocol, SearchOptions};
 
 /// Requested lifetime in seconds. The router removes the mapping by itself after the agent has stopped.
 const LIFETIME: u32 = 1200;
+/// Lifetime of a UPnP mapping that never expires.
+const PERMANENT: u32 = 0;
+/// Number of ports to try for it. Other hosts behind the same router may have the first ones.
+const PERMANENT_PORTS: usize = 64;
 /// Timeout for the first response of the router, which is on the local network.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Timeout for all steps of UPnP.
@@ -27,7 +31,7 @@ pub struct PortMapping(Lease);
 #[derive(Debug)]
 enum Lease {
     Pcp(crab_nat::PortMapping),
-    Upnp { gateway: Box<Gateway<Tokio>>, local: SocketAddr, port: u16 },
+    Upnp { gateway: Box<Gateway<Tokio>>, local: SocketAddr, port: u16, lifetime: u32 },
 }
 
 impl PortMapping {
@@ -69,9 +73,9 @@ impl PortMapping {
     pub async fn renew(&mut self) -> Result<(), Failure> {
         match &mut self.0 {
             Lease::Pcp(mapping) => Ok(mapping.renew().await?),
-            Lease::Upnp { gateway, local, port } => {
+            Lease::Upnp { gateway, local, port, lifetime } => {
                 let protocol = PortMappingProtocol::UDP;
-                let added = gateway.add_port(protocol, *port, *local, LIFETIME, DESCRIPTION);
+                let added = gateway.add_port(protocol, *port, *local, *lifetime, DESCRIPTION);
                 Ok(tokio::time::timeout(UPNP_LIMIT, added).await??)
             }
         }
@@ -98,7 +102,85 @@ async fn upnp(router: Ipv4Addr, local: SocketAddr) -> Result<Lease, Failure> {
     options.bind_addr = SocketAddr::new(local.ip(), 0);
     options.timeout = Some(PATIENCE * 8);
     options.allowed_gateway_ips = vec![router.into()];
-    let gateway = search_gateway(options).await?;
-    let port = gateway.add_any_port(PortMappingProtocol::UDP, local, LIFETIME, DESCRIPTION).await?;
-    Ok(Lease::Upnp { gateway: Box::new(gateway), local, port })
+    lease(Box::new(search_gateway(options).await?), local).await
+}
+
+async fn lease(gateway: Box<Gateway<Tokio>>, local: SocketAddr) -> Result<Lease, Failure> {
+    let udp = PortMappingProtocol::UDP;
+    match gateway.add_any_port(udp, local, LIFETIME, DESCRIPTION).await {
+        Ok(port) => return Ok(Lease::Upnp { gateway, local, port, lifetime: LIFETIME }),
+        Err(
+            AddAnyPortError::OnlyPermanentLeasesSupported
+            | AddAnyPortError::RequestError(igd_next::RequestError::ErrorCode(725, _)),
+        ) => {}
+        Err(error) => return Err(error.into()),
+    }
+    // With a random port, each start of the agent would leave another mapping behind.
+    for port in (local.port()..=u16::MAX).take(PERMANENT_PORTS) {
+        match gateway.add_port(udp, port, local, PERMANENT, DESCRIPTION).await {
+            Ok(()) => return Ok(Lease::Upnp { gateway, local, port, lifetime: PERMANENT }),
+            Err(AddPortError::PortInUse) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(AddPortError::PortInUse.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Answers like a router that only grants permanent leases, and has given port 7400 to another host.
+    async fn serve(listener: TcpListener) {
+        let fault = |code: u16| {
+            format!(
+                "<Fault><detail><UPnPError><errorCode>{code}</errorCode>\
+                 <errorDescription>no</errorDescription></UPnPError></detail></Fault>"
+            )
+        };
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = String::new();
+            while !request.ends_with("</s:Envelope>") {
+                request.push(stream.read_u8().await.unwrap().into());
+            }
+            let (status, body) = if !request.contains("<NewLeaseDuration>0<") {
+                (500, fault(725))
+            } else if request.contains("<NewExternalPort>7400<") {
+                (500, fault(718))
+            } else {
+                (200, "<AddPortMappingResponse/>".to_owned())
+            };
+            let response =
+                format!("HTTP/1.0 {status} \r\n\r\n<Envelope><Body>{body}</Body></Envelope>");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_router_that_only_grants_permanent_leases_maps_the_first_free_port() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let arguments = ["NewExternalPort", "NewLeaseDuration"].map(str::to_owned).to_vec();
+        let gateway = Gateway {
+            addr: listener.local_addr().unwrap(),
+            root_url: "/".to_owned(),
+            control_url: "/".to_owned(),
+            control_schema_url: "/".to_owned(),
+            control_schema: [("AddPortMapping".to_owned(), arguments)].into(),
+            service_type: "urn:schemas-upnp-org:service:WANIPConnection:1".to_owned(),
+            provider: Tokio,
+        };
+        let map = async {
+            let lease = lease(Box::new(gateway), (Ipv4Addr::LOCALHOST, 7400).into()).await;
+            let mut mapping = PortMapping(lease.unwrap());
+            mapping.renew().await.unwrap();
+            mapping.port()
+        };
+        tokio::select! {
+            port = map => assert_eq!(port, 7401),
+            () = serve(listener) => panic!("the router has stopped"),
+        }
+    }
 }
