@@ -8,7 +8,7 @@ use crate::agent::handle::Agent;
 use crate::agent::stored::managed::decode;
 use crate::api::{ApiError, RotateLocalAuthority, StoredChanged};
 use crate::docker::Engine;
-use crate::logic::certificates::{Scope, needed, relies_on_local};
+use crate::logic::certificates::{Scope, needed_with, relies_on_local};
 use crate::logic::core::Core;
 use crate::logic::state::State;
 use crate::model::{KeyPair, LocalAuthority};
@@ -29,7 +29,8 @@ impl Subjects {
         stored: &Stored,
     ) -> Result<Self, ApiError> {
         let (account, now) = (stored.account.as_ref(), cluster.core.now().wall);
-        let mut sites = cluster.certificates.sites(needed).unwrap_or_default();
+        let mut sites =
+            cluster.certificates.sites(|all| needed_with(all, account)).unwrap_or_default();
         sites.retain(|host, seen| relies_on_local(account, &stored.entries, host, *seen, now));
         let look = |core: &Core| {
             let settings = Settings::of(core.state());

@@ -16,7 +16,7 @@ use crate::agent::handle::Agent;
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::certificates::{
-    Visibility, chosen, is_local_due, needed, obsolete, orderer, steps,
+    Visibility, chosen, is_local_due, needed_with, obsolete, orderer, steps,
 };
 use crate::logic::core::Core;
 use crate::model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
@@ -99,8 +99,10 @@ impl<E: Engine> Rounds<E> {
     async fn round(&mut self) -> Result<(), ApiError> {
         // Before the state is read, so that it includes what these tasks have stored.
         self.tasks.retain(|_, task| !task.is_finished());
-        let Some(needed) = self.cluster.certificates.sites(needed) else { return Ok(()) };
         self.look().await?;
+        let account = self.stored.account.as_ref();
+        let needed = self.cluster.certificates.sites(|sites| needed_with(sites, account));
+        let Some(needed) = needed else { return Ok(()) };
         let now = self.cluster.core.now().wall;
         let orders =
             self.orders.is_some_and(|(since, is_alone)| is_alone || since.elapsed() >= SETTLED);

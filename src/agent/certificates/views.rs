@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::docker::Engine;
 use crate::logic::certificates::{
-    Problem, Scope, Visibility, chosen, needed, problem, relies_on_local,
+    Problem, Scope, Visibility, chosen, needed_with, problem, relies_on_local,
 };
 use crate::logic::core::Core;
 use crate::model::{
@@ -80,7 +80,7 @@ fn site_views(
     local: &BTreeMap<String, Certificate>,
     now: WallSeconds,
 ) -> Vec<SiteView> {
-    let needed = needed(sites);
+    let needed = needed_with(sites, stored.account.as_ref());
     let scope = stored.authority.as_ref().and_then(constraints::decode);
     let mut seen = BTreeSet::new();
     let mut views = Vec::new();

@@ -44,14 +44,23 @@ pub type Entries = BTreeMap<String, CertificateEntry>;
 /// Who knows a name, which determines the authorities that can issue a certificate for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visibility {
-    /// The public DNS may know it, so any authority can.
+    /// The ACME server may be able to resolve it, so its certificate is ordered.
     Public,
-    /// Only a local network does, so only the cluster's own authority can.
+    /// Only the cluster's own authority can issue one.
     Local,
 }
 
-/// Returns the host names that need a certificate.
+/// Returns the host names that need a certificate, in a cluster without a private ACME server.
 pub fn needed(sites: &Sites) -> BTreeMap<String, Visibility> {
+    needed_with(sites, None)
+}
+
+/// Returns the host names that need a certificate. A private ACME server also knows names such as `nas.lan`.
+pub fn needed_with(sites: &Sites, account: Option<&AcmeAccount>) -> BTreeMap<String, Visibility> {
+    let is_known = match account.is_some_and(is_private_server) {
+        true => is_dns_name,
+        false => is_public,
+    };
     let mut all: BTreeMap<String, Visibility> = BTreeMap::new();
     for route in sites.routes.iter().map(|site| &site.route) {
         let asked = match route.tls {
@@ -61,7 +70,7 @@ pub fn needed(sites: &Sites) -> BTreeMap<String, Visibility> {
         };
         // A route for all names uses the certificates of other routes.
         for host in route.hosts.iter().filter(|host| *host != "*") {
-            let visibility = if is_public(host) { asked } else { Visibility::Local };
+            let visibility = if is_known(host) { asked } else { Visibility::Local };
             // If routes of the same name differ, the explicit setting wins.
             let known = all.entry(host.clone()).or_insert(visibility);
             *known = visibility.max(*known);
@@ -73,8 +82,19 @@ pub fn needed(sites: &Sites) -> BTreeMap<String, Visibility> {
 /// Returns true if the public DNS may know a name.
 fn is_public(name: &str) -> bool {
     let name = name.strip_prefix("*.").unwrap_or(name);
+    is_dns_name(name) && !PRIVATE.into_iter().any(|domain| is_below(name, domain))
+}
+
+/// Returns true for a qualified name that means the same on every machine.
+fn is_dns_name(name: &str) -> bool {
     let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    name.contains('.') && !is_address && !PRIVATE.into_iter().any(|domain| is_below(name, domain))
+    name.contains('.') && !is_address && !is_below(name, "localhost")
+}
+
+/// Returns true for a server with a CA of its own, or without a public name.
+fn is_private_server(account: &AcmeAccount) -> bool {
+    let host = account.directory.trim_start_matches("https://").split([':', '/']).next();
+    account.directory_ca.is_some() || !host.is_some_and(is_public)
 }
 
 /// Returns true if a name is a domain, or ends with it.

@@ -277,4 +277,9 @@ fn an_authority_certifies_the_example_whichever_host_it_asks() {
     }
     let seen = cluster.muster("h2", &["ingress", "ls"]).success();
     assert!(seen.contains("notes.public.org"), "{seen}");
+
+    cluster.shell("h1", &sites, "DOMAIN=home.lan MUSTER up").success();
+    wait_for("a private server also certifies local names", LATER, || {
+        asked(&cluster, "h1", &folder, "https://notes.home.lan/").ends_with(" 401")
+    });
 }

@@ -104,6 +104,26 @@ fn names_that_only_a_local_network_knows_get_local_certificates() {
 }
 
 #[test]
+fn only_a_private_acme_server_gets_orders_for_private_names() {
+    let mut routes = vec![("own.lan", RouteTls::Local)];
+    routes.extend(
+        ["nas.lan", "db.internal", "a.localhost", "10.0.0.1"].map(|host| (host, RouteTls::Https)),
+    );
+    let ordered = |directory: &str, ca: Option<&str>| {
+        let (directory, directory_ca) = (directory.to_owned(), ca.map(str::to_owned));
+        let account = AcmeAccount { directory, directory_ca, ..account() };
+        let mut all = needed_with(&sites(&routes), Some(&account));
+        all.retain(|_, visibility| *visibility == Visibility::Public);
+        all
+    };
+    let private = public(&["nas.lan", "db.internal"]);
+    assert_eq!(ordered("https://acme-v02.api.letsencrypt.org/directory", None), public(&[]));
+    assert_eq!(ordered("https://ca.example.org/dir", Some("PEM")), private);
+    assert_eq!(ordered("https://ca.lan:9000/acme/directory", None), private);
+    assert_eq!(ordered("https://10.0.0.2/dir", None), private);
+}
+
+#[test]
 fn only_names_that_the_ingress_serves_with_tls_need_a_certificate() {
     let sites = sites(&[
         ("a.example.org", RouteTls::Https),
