@@ -8,7 +8,8 @@ use crate::api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, Web
 use crate::logic::alerts::standbys::{Overdue, overdue};
 use crate::logic::core::Core;
 use crate::model::{
-    Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, RunState, Stage, WallSeconds,
+    Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus,
+    RunState, Stage, WallSeconds,
 };
 
 /// Maximum length of a message in characters; Docker errors can be long.
@@ -41,6 +42,22 @@ pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
         alert(AlertKind::BackupFailing, &format!("{}.standby", one.volume), &describe(one))
     }));
     all
+}
+
+/// Returns the statuses of all replicas that have restarted.
+pub(super) fn restarted(core: &Core) -> Vec<ReplicaStatus> {
+    let view = core.view();
+    view.statuses().map(|(_, status)| status).filter(|one| one.restarts > 0).cloned().collect()
+}
+
+/// Describes a replica in a crash loop.
+pub(super) fn of_crash_loop(status: &ReplicaStatus) -> Alert {
+    let ReplicaId { app, service, index } = &status.replica;
+    let (subject, restarts) = (format!("{app}/{service}"), status.restarts);
+    let message = format!(
+        "service `{subject}` keeps crashing: replica {index} has restarted {restarts} times"
+    );
+    alert(AlertKind::ServiceUnhealthy, &subject, &message)
 }
 
 /// Describes standby copies that are overdue.

@@ -14,6 +14,7 @@ use crate::agent::handle::Agent;
 use crate::agent::stored::managed::read_all;
 use crate::api::ApiError;
 use crate::docker::Engine;
+use crate::logic::alerts::crashes::Crashes;
 use crate::logic::alerts::{self, Notice, OpenAlerts, Tracker};
 use crate::logic::core::Core;
 use crate::model::{Channel, HostId, Moment, StoredKind, StoredName};
@@ -58,6 +59,7 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
 #[derive(Debug, Default)]
 struct Sending {
     tracker: Tracker,
+    crashes: Crashes,
     /// Open alerts that could not be written to disk. Without this, they would be sent again in every round.
     unsaved: Option<OpenAlerts>,
     /// Failed channels: the settings that failed, and when to retry.
@@ -75,13 +77,19 @@ impl Sending {
         let look = move |core: &Core| {
             let (channels, open) = stored(core);
             let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
-            has_work.then(|| (channels, open, problems::of_cluster(core, now.wall)))
+            has_work.then(|| {
+                (channels, open, problems::of_cluster(core, now.wall), problems::restarted(core))
+            })
         };
-        let Some((channels, saved, mut found)) = cluster.core.look(look).await? else {
+        let Some((channels, saved, current, restarted)) = cluster.core.look(look).await? else {
             *self = Self::default();
             cluster.failures.clear(|name| name.kind == StoredKind::Channel);
             return Ok(());
         };
+        let looping = self.crashes.observe(now.moment, &restarted);
+        // Of two alerts for the same service, the later one is sent.
+        let mut found =
+            Vec::from_iter(looping.into_iter().map(problems::of_crash_loop).chain(current));
         found.extend(problems::of_certificates(&certificates::view(cluster).await?));
         let mut open = self.unsaved.take().unwrap_or_else(|| saved.clone());
         alerts::retain_channels(&mut open, |name| channels.contains_key(name));
