@@ -27,7 +27,6 @@ const LOOK: Duration = Duration::from_secs(2);
 pub(super) async fn serve<E: Engine>(cluster: Arc<Cluster<E>>, mut asks: mpsc::Receiver<Ask>) {
     let mut looks = tokio::time::interval(LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut told = None;
     loop {
         // Both branches are cancel-safe.
         let ask = tokio::select! {
@@ -52,10 +51,7 @@ pub(super) async fn serve<E: Engine>(cluster: Arc<Cluster<E>>, mut asks: mpsc::R
                 });
                 let Ok(wanted) = wanted.await else { return };
                 let here = wanted.filter(|program| usable(program).is_ok());
-                if told.as_ref() != Some(&here) {
-                    told = Some(here.clone());
-                    cluster.core.event(Event::Provides(here)).await;
-                }
+                cluster.core.event(Event::Provides(here)).await;
             }
         }
     }

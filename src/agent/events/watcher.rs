@@ -100,7 +100,9 @@ impl Watcher {
         let now: BTreeMap<HostId, (Liveness, bool)> =
             members.map(|(host, member)| (host.clone(), (member.liveness, member.gone))).collect();
         for (host, (liveness, gone)) in &now {
-            if self.hosts.get(host) == Some(&(*liveness, *gone)) {
+            // A new member counts as dead until its first response.
+            let before = self.hosts.get(host).copied().unwrap_or((Liveness::Dead, false));
+            if before == (*liveness, *gone) {
                 continue;
             }
             let (kind, words) = match (liveness, gone) {

@@ -49,7 +49,10 @@ impl<E: Engine> Agent<E> {
                     .hint("install it on this host and the others, writable by root only")
             })?;
         }
+        let command = provider.command.clone();
         let delta = cluster.changes.make(Event::Provider(provider)).await?;
+        // The response must not depend on the next periodic check for the program.
+        cluster.core.event(Event::Provides(command)).await;
         self.copy(cluster, delta).await?;
         cluster.core.look(view).await
     }

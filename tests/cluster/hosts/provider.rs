@@ -136,7 +136,8 @@ fn a_host_is_added_when_replicas_have_no_room_and_given_back_when_it_is_empty() 
     let program = shelf.program();
     let times = ["--pending", "2s", "--empty", "5s", "--pause", "1s", "--join-within", "60s"];
     let set = [&["node", "provider", "set", &program, "--max", "4"], times.as_slice()].concat();
-    cluster.muster("h1", &set).success();
+    let set = cluster.muster("h1", &set);
+    assert!(set.code == 0 && !set.stderr.contains("warning"), "{set:?}");
 
     let folder = cluster.compose("wide", WIDE);
     cluster.muster_in("h2", &folder, &["up"]).success();
