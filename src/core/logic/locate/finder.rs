@@ -64,6 +64,11 @@ impl<'a> Finder<'a> {
             if self.question.found.is_empty() {
                 return Ok(None);
             }
+            // The user has created it there, and it is still empty.
+            let has_it = self.copies(file).into_keys().filter(|host| allowed.contains(*host));
+            if let Some(host) = self.best(services, data, has_it.cloned().collect()) {
+                return Ok(Some((host, None)));
+            }
             let (services, name) = (self.users(file), key(file).to_owned());
             return Err(Unplaced::Nowhere { services, name });
         };

@@ -448,8 +448,10 @@ fn notes_of(located: &Located) -> Vec<String> {
 fn without_a_host_of_its_own_the_command_needs_files_that_exist() {
     let cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes")]);
-    let (located, _) = look(&cluster, &asked, None, &found("/srv/notes", "2:a"));
-    assert_eq!(located.data.values().next(), Some(&host(2)));
+    for copies in ["2:a", "2:", "1: 2:a"] {
+        let (located, _) = look(&cluster, &asked, None, &found("/srv/notes", copies));
+        assert_eq!(located.data.values().next(), Some(&host(2)), "{copies}");
+    }
     let (located, _) = look(&cluster, &asked, None, &found("/srv/notes", ""));
     let expected = "service `notes` mounts `/srv/notes`, which does not exist on any host";
     assert_eq!(located.unplaced[0].to_string(), expected);
