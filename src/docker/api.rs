@@ -119,7 +119,7 @@ pub struct EngineReport {
     pub cgroups: String,
     /// Warnings reported by the daemon.
     pub warnings: Vec<String>,
-    /// The folder with images and volumes.
+    /// Docker's data folder, which has the volumes.
     pub folder: String,
 }
 

@@ -15,6 +15,7 @@ mod compose;
 #[macro_use]
 mod deprecated;
 mod error;
+mod installation;
 mod objects;
 mod programs;
 mod store;
@@ -24,6 +25,7 @@ mod times;
 pub use builds::*;
 pub use compose::*;
 pub use error::*;
+pub use installation::Unsupported;
 pub use objects::*;
 pub use programs::*;
 pub use store::{ImageOutline, Layer};
@@ -339,7 +341,7 @@ pub struct EngineInfo {
     pub cpu_millis: u64,
     /// Bytes of memory.
     pub memory: u64,
-    /// The folder with images and containers; empty if unknown.
+    /// The folder with images and the files of containers; empty if unknown.
     pub folder: PathBuf,
     /// Optional features.
     pub offers: Offers,
@@ -360,6 +362,8 @@ pub struct Offers {
     pub labels: BTreeMap<String, String>,
     /// The kernel cannot limit the number of processes.
     pub no_pids_limit: bool,
+    /// Why muster cannot use this engine at all.
+    pub unsupported: Option<Unsupported>,
 }
 
 /// An image on a host.

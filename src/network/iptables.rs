@@ -88,7 +88,12 @@ impl Chains {
             return check_docker().await;
         }
         let filter = Filter::read(family).await?;
-        let forward = filter.parent().map(|parent| (parent, OWN_FORWARD));
+        let parent = match filter.parent() {
+            // Docker's nftables backend accepts all packets for our bridges, so they still need the last rule.
+            None if nft::docker_uses_nftables().await? => Some(FORWARD_CHAIN),
+            parent => parent,
+        };
+        let forward = parent.map(|parent| (parent, OWN_FORWARD));
         let filters_input = family == Family::Ipv4 && filter.filters_input();
         let input = filters_input.then_some((INPUT_CHAIN, OWN_INPUT));
         let found = filter.own_rules();
@@ -104,16 +109,24 @@ impl Chains {
                 family.run(&["-I", parent, "1", "-j", chain]).await?;
             }
         }
-        if forward.is_none() { check_docker().await } else { Ok(()) }
+        Ok(())
     }
 }
 
-/// Docker's nftables backend has no chain for user rules.
+/// Fails if Docker uses its nftables backend, which does not depend on iptables being installed.
 async fn check_docker() -> Result<(), NetworkError> {
     match nft::docker_uses_nftables().await? {
         true => Err(NetworkError::DockerNftables),
         false => Ok(()),
     }
+}
+
+/// Returns true if the firewall has the chains of either of Docker's backends.
+///
+/// # Errors
+/// If the rules cannot be listed.
+pub async fn has_docker_chains() -> Result<bool, NetworkError> {
+    Ok(nft::docker_uses_nftables().await? || Filter::read(Family::Ipv4).await?.has("DOCKER"))
 }
 
 /// Removes our chains and the jumps to them.

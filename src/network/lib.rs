@@ -54,6 +54,7 @@ use muster_core::model::{NetworkIntent, Overlay, Protocol, PublishedPort};
 use muster_runtime::supervisor::Supervisor;
 
 pub use self::counters::{HandedOut, handed_out};
+pub use self::iptables::has_docker_chains;
 pub use self::ipv6::has_ipv6;
 pub use self::local::{default_router, local_addresses};
 pub use self::port_mapping::PortMapping;
@@ -100,7 +101,7 @@ pub fn start(
 ) -> watch::Receiver<Option<Applied>> {
     let (applied, told) = watch::channel(None);
     let run = reconcile::run(intent, lent, applied, tunnels, supervisor.clone());
-    supervisor.spawn_until_stop("network", run);
+    supervisor.spawn_essential("network", run);
     supervisor.spawn_until_stop("bridges", reconcile::follow_bridges());
     told
 }
@@ -308,11 +309,8 @@ pub enum NetworkError {
         /// Address and port.
         address: SocketAddr,
     },
-    /// Containers on different hosts cannot reach each other.
-    #[error(
-        "Docker drops packets between hosts and has no `DOCKER-USER` chain for rules that allow \
-         them"
-    )]
+    /// Nothing would keep containers closed if another program deleted muster's table.
+    #[error("`iptables` is missing, which muster also needs with Docker's nftables backend")]
     DockerNftables,
 }
 
@@ -341,9 +339,7 @@ impl NetworkError {
                 Some("allow the agent to write to /proc/sys, or set the value in /etc/sysctl.d")
             }
             Self::Taken { .. } => Some("stop that program, or publish another port"),
-            Self::DockerNftables => {
-                Some("start the Docker daemon with `--firewall-backend=iptables`")
-            }
+            Self::DockerNftables => Some("install it, for example with `apt-get install iptables`"),
             Self::NoIpv6 { .. } => Some(
                 "remove `ipv6.disable` from the kernel command line, or publish the port on an \
                  IPv4 address",

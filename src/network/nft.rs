@@ -61,7 +61,7 @@ pub(super) async fn remove(table: [&str; 2]) -> Result<(), NetworkError> {
     program::run(PROGRAM, &["-f", "-"], Some(&text)).await.map(|_| ())
 }
 
-/// Returns true if Docker filters with nftables, where no rule of ours can override its drops.
+/// Returns true if Docker uses its nftables backend.
 pub(super) async fn docker_uses_nftables() -> Result<bool, NetworkError> {
     let tables = program::run(PROGRAM, &["list", "tables"], None).await?;
     Ok(tables.lines().any(|line| line.trim() == DOCKER_TABLE))

@@ -181,6 +181,9 @@ fn reasons_against(
         }
         Some(_) | None => {}
     }
+    if let Some(docker) = survey.unsupported_docker {
+        refuse(docker.to_string(), docker.hint());
+    }
     if survey.port_is_used {
         let hint = "stop the program that `ss -lunp` shows";
         refuse(format!("another program uses UDP port {DEFAULT_PORT}"), hint);
@@ -342,6 +345,8 @@ mod tests {
         let mac = Survey { system: "Darwin".to_owned(), ..good() };
         check(mac, "`pi`: it runs Darwin, not Linux");
         check(Survey { docker: None, ..good() }, "`pi`: it has no Docker");
+        let snap = crate::docker::Unsupported::Snap;
+        check(Survey { unsupported_docker: Some(snap), ..good() }, &format!("`pi`: {snap}"));
         let old = Survey { docker: Some("19.03.8".to_owned()), ..good() };
         check(old, "`pi`: its Docker 19.03.8 is older than 20.10");
         let several = Survey { clock: 1, port_is_used: true, ..good() };

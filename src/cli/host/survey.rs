@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use super::ssh::Machine;
 use crate::api::Node;
 use crate::cli::errors::CliError;
+use crate::docker::Unsupported;
 use crate::doctor::Firewall;
 
 /// Where the program is installed.
@@ -12,7 +13,7 @@ pub(super) const PROGRAM: &str = "/usr/local/bin/muster";
 
 /// Prints each property as a line `KEY VALUE`, followed by the hosts of the cluster as JSON.
 const SCRIPT: &str = r#"
-PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
+PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin:/snap/bin
 say() { if [ -n "$2" ]; then printf '%s %s\n' "$1" "$2"; fi; }
 has() { command -v "$1" >/dev/null 2>&1; }
 say system "$(uname -s)"
@@ -24,6 +25,7 @@ say addresses "$(ip -o address 2>/dev/null | awk '{ sub("/.*", "", $4); printf "
 if [ -r /etc/os-release ]; then . /etc/os-release; say distribution "$ID $ID_LIKE"; fi
 if [ -d /run/systemd/system ]; then say systemd yes; fi
 if has docker; then say docker "$(docker version --format '{{.Server.Version}}' 2>/dev/null || echo stopped)"; fi
+if has docker; then say docker-info "$(docker info --format '{{.DockerRootDir}} {{.SecurityOptions}}' 2>/dev/null)"; fi
 if ! has docker && has dockerd; then say docker stopped; say docker-cli missing; fi
 if has nft; then say nft yes; fi
 if has ufw && ufw status | grep -q 'Status: active'; then say firewall ufw; fi
@@ -68,6 +70,7 @@ pub(super) struct Survey {
     pub(super) docker: Option<String>,
     /// Whether it has Docker's engine, but not the `docker` command.
     pub(super) lacks_docker_cli: bool,
+    pub(super) unsupported_docker: Option<Unsupported>,
     pub(super) has_nft: bool,
     pub(super) firewall: Option<Firewall>,
     /// Hash of the installed program.
@@ -122,6 +125,10 @@ impl Survey {
                 "docker" if value == "stopped" => survey.docker = Some(String::new()),
                 "docker" => survey.docker = Some(value.to_owned()),
                 "docker-cli" => survey.lacks_docker_cli = true,
+                "docker-info" => {
+                    let (folder, options) = value.split_once(" [").unwrap_or((value, ""));
+                    survey.unsupported_docker = Unsupported::detect(folder, options);
+                }
                 "nft" => survey.has_nft = true,
                 "firewall" if value == "ufw" => survey.firewall = Some(Firewall::Ufw),
                 "firewall" => survey.firewall = Some(Firewall::Firewalld),

@@ -113,13 +113,26 @@ pub(super) async fn post(
 }
 
 /// Returns a response that bollard cannot decode.
-pub(super) async fn get(link: &Link, action: &str, path: &str) -> Result<Bytes, EngineError> {
+async fn get(link: &Link, action: &str, path: &str) -> Result<Bytes, EngineError> {
     let request = Request::get(path).header(HOST, "docker");
     match send(link, action, request, Bytes::new()).await? {
         Answer::Plain(parts, body) if parts.status.is_success() => Ok(body),
         Answer::Plain(parts, body) => Err(refusal(action, parts.status, &body)),
         Answer::Ours(_) => Ok(Bytes::new()),
     }
+}
+
+/// Like [`get`], and parses the response.
+pub(super) async fn get_json<T: serde::de::DeserializeOwned>(
+    link: &Link,
+    action: &str,
+    path: &str,
+) -> Result<T, EngineError> {
+    serde_json::from_slice(&get(link, action, path).await?).map_err(|error| EngineError::Refused {
+        action: action.to_owned(),
+        status: 0,
+        detail: error.to_string(),
+    })
 }
 
 fn refusal(action: &str, status: StatusCode, body: &[u8]) -> EngineError {

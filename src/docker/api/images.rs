@@ -11,11 +11,12 @@ use bollard::query_parameters::{
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::error::{absent_is_none, or_no_image};
-use super::registries;
 use super::session::{ASK_LIMIT, Link, STALL_LIMIT};
+use super::{hijack, registries};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageInfo, RegistryImage};
 use muster_core::model::{
@@ -51,7 +52,9 @@ pub(super) async fn find(
                 docker.inspect_image(name).await
             })
             .await;
-        if let Some(image) = absent_is_none(answer)?.filter(is_complete) {
+        if let Some(image) = absent_is_none(answer)?
+            && is_complete(link, &image).await?
+        {
             return Ok(Some((known, image)));
         }
     }
@@ -59,8 +62,21 @@ pub(super) async fn find(
 }
 
 /// The containerd image store also lists images whose layers or configuration are missing.
-fn is_complete(image: &ImageInspect) -> bool {
-    image.architecture.as_ref().is_some_and(|architecture| !architecture.is_empty())
+async fn is_complete(link: &Link, image: &ImageInspect) -> Result<bool, EngineError> {
+    let Some(architecture) = image.architecture.as_deref().filter(|name| !name.is_empty()) else {
+        return Ok(false);
+    };
+    // Only that store has descriptors. Since Docker 29, it reports the architecture even without the layers.
+    let (Some(id), Some(_)) = (&image.id, &image.descriptor) else { return Ok(true) };
+    let path = format!("/images/{id}/json?manifests=1");
+    let details: Value = hijack::get_json(link, "inspect the layers of an image", &path).await?;
+    let is_usable = |manifest: &Value| {
+        let data = &manifest["ImageData"];
+        // A pull skips the download of layers that are already unpacked.
+        data["Platform"]["architecture"] == architecture
+            && (manifest["Available"] == true || data["Size"]["Unpacked"].as_u64() > Some(0))
+    };
+    Ok(details["Manifests"].as_array().is_none_or(|all| all.iter().any(is_usable)))
 }
 
 pub(super) async fn list(link: &Link) -> Result<BTreeSet<String>, EngineError> {

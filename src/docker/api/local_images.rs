@@ -61,12 +61,7 @@ async fn summaries(link: &Link, with_own_size: bool) -> Result<Vec<ImageSummary>
             )
             .await;
     }
-    let body = hijack::get(link, action, "/system/df").await?;
-    let usage: DiskUsage = serde_json::from_slice(&body).map_err(|error| EngineError::Refused {
-        action: action.to_owned(),
-        status: 0,
-        detail: error.to_string(),
-    })?;
+    let usage: DiskUsage = hijack::get_json(link, action, "/system/df").await?;
     Ok(usage.images.unwrap_or_default())
 }
 

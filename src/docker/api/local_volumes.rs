@@ -19,7 +19,15 @@ const ALIVE: [&str; 3] = ["running", "paused", "restarting"];
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct DiskUsage {
+    /// Before API 1.52.
     volumes: Option<Vec<Volume>>,
+    volume_usage: Option<VolumeUsage>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct VolumeUsage {
+    items: Option<Vec<Volume>>,
 }
 
 pub(super) async fn list(link: &Link, with_size: bool) -> Result<Vec<LocalVolume>, EngineError> {
@@ -100,13 +108,10 @@ fn name(container: &ContainerSummary) -> Option<String> {
 /// Returns the sizes of volumes. Older versions also compute those of images, which takes longer.
 async fn sizes(link: &Link) -> Result<BTreeMap<String, u64>, EngineError> {
     let action = "determine the sizes of volumes";
-    let body = hijack::get(link, action, "/system/df?type=volume").await?;
-    let usage: DiskUsage = serde_json::from_slice(&body).map_err(|error| EngineError::Refused {
-        action: action.to_owned(),
-        status: 0,
-        detail: error.to_string(),
-    })?;
-    let sizes = usage.volumes.unwrap_or_default().into_iter().filter_map(|volume| {
+    let usage: DiskUsage =
+        hijack::get_json(link, action, "/system/df?type=volume&verbose=1").await?;
+    let volumes = usage.volume_usage.and_then(|usage| usage.items).or(usage.volumes);
+    let sizes = volumes.unwrap_or_default().into_iter().filter_map(|volume| {
         // Negative if the driver does not provide it.
         let size = u64::try_from(volume.usage_data?.size).ok()?;
         Some((volume.name, size))

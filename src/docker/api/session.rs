@@ -15,7 +15,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::EngineReport;
 use super::error::engine_error;
-use crate::{EngineError, EngineInfo, Offers};
+use crate::installation::containerd_root;
+use crate::{EngineError, EngineInfo, Offers, Unsupported};
 
 /// Timeout for queries. A daemon that is busy starting containers on a small board still responds within seconds.
 pub(super) const ASK_LIMIT: Duration = Duration::from_secs(20);
@@ -202,7 +203,7 @@ pub(super) fn uses_containerd_store(info: &SystemInfo) -> bool {
 pub(super) async fn info(link: &Link) -> Result<EngineInfo, EngineError> {
     let info = system_info(link).await?;
     let session = link.session().await?;
-    let offers = offers(&info);
+    let (offers, folder) = (offers(&info), image_folder(&info));
     Ok(EngineInfo {
         // Use the version in the response, as the session may have survived an upgrade of the daemon.
         version: info.server_version.unwrap_or_else(|| session.engine.clone()),
@@ -211,8 +212,14 @@ pub(super) async fn info(link: &Link) -> Result<EngineInfo, EngineError> {
         cpu_millis: u64::try_from(info.ncpu.unwrap_or_default()).unwrap_or_default() * 1000,
         memory: u64::try_from(info.mem_total.unwrap_or_default()).unwrap_or_default(),
         offers,
-        folder: info.docker_root_dir.unwrap_or_default().into(),
+        folder,
     })
+}
+
+fn image_folder(info: &SystemInfo) -> PathBuf {
+    let containerd = info.containerd.as_ref().filter(|_| uses_containerd_store(info));
+    let own = containerd.and_then(|containerd| containerd_root(containerd.address.as_ref()?));
+    own.unwrap_or_else(|| info.docker_root_dir.clone().unwrap_or_default().into())
 }
 
 fn offers(info: &SystemInfo) -> Offers {
@@ -242,6 +249,10 @@ fn offers(info: &SystemInfo) -> Offers {
             .collect(),
         // If the engine does not report support, assume that it works.
         no_pids_limit: info.pids_limit == Some(false),
+        unsupported: Unsupported::detect(
+            info.docker_root_dir.as_deref().unwrap_or_default(),
+            &info.security_options.as_deref().unwrap_or_default().join(" "),
+        ),
     }
 }
 

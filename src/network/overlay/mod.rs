@@ -65,7 +65,7 @@ pub fn start(
     let thread = transport.packet_thread().clone();
     let _on = thread.enter();
     let keeper = Keeper::new(me, pool, transport, Arc::clone(&peers), supervisor.clone());
-    supervisor.spawn_until_stop("tunnels", keeper.run(intents, opened));
+    supervisor.spawn_essential("tunnels", keeper.run(intents, opened));
     Tunnels { peers }
 }
 

@@ -167,7 +167,9 @@ fn an_internal_network_works_between_hosts_and_has_no_way_out_also_after_an_upgr
     // What a container has written stays, in volumes without a name and elsewhere.
     let [db] = &cluster.containers("h2", "db")[..] else { panic!("there is one") };
     cluster.docker("h2", &["exec", db, "sh", "-c", "echo kept | tee /data/index.html /kept"]);
-    if !cluster.upgrade("h2", "28") {
+    // Each image store hides the containers of the other one.
+    let store = cluster.docker("h2", &["info", "-f", "{{.DriverStatus}}"]);
+    if !cluster.upgrade("h2", if store.contains("containerd") { "28-containerd" } else { "28" }) {
         return;
     }
     let page = || cluster.page("h1", 8080).is_some_and(|page| page == "kept\n");
@@ -232,7 +234,9 @@ fn machine(lab: &str) -> BTreeSet<String> {
     // Others on the machine may mount something meanwhile; what the lab mounts has such names.
     let ours =
         |line: &&str| ["/.lab/", "docker", "muster", "overlay"].iter().any(|w| line.contains(w));
-    found.extend(mounts.lines().filter(ours).map(|line| format!("mount {line}")));
+    // Network namespaces with a name belong to `machines.sh`.
+    let mounts = mounts.lines().filter(|line| !line.contains("/run/netns/"));
+    found.extend(mounts.filter(ours).map(|line| format!("mount {line}")));
     let groups = std::fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten();
     for group in groups {
         let within = std::fs::read_dir(group.path()).into_iter().flatten().flatten();

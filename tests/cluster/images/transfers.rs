@@ -100,6 +100,14 @@ fn images_travel_between_the_image_stores_of_docker_and_containerd() {
     cluster.docker("h2", &["commit", &there, "back:1"]);
     let here = run("h1", "back:1");
     assert_eq!(cluster.docker("h1", &["exec", &here, "cat", "/added"]), "changed");
+
+    // An interrupted transfer leaves an image without its last layer, which must be copied again.
+    let truncate = r#"set -e; docker save back:1 | tar -x; docker rmi back:1
+        rm "$(grep -o 'blobs/sha256/[0-9a-f]*"]' manifest.json | tr -d '"]')"
+        tar -c * | docker load || true; docker image inspect back:1"#;
+    cluster.shell("h2", &cluster.folder("truncated"), truncate).success();
+    let again = run("h2", "back:1");
+    assert_eq!(cluster.docker("h2", &["exec", &again, "cat", "/added"]), "changed");
 }
 
 #[test]
