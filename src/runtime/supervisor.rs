@@ -1,9 +1,14 @@
 //! The only place that spawns tasks. Each has a name and a tracing span, and is cancelled when the agent stops.
+//! Background tasks, which must run until then, are restarted.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -11,12 +16,27 @@ use tracing::Instrument;
 /// A task whose type is erased, so that the runtime's code is compiled once and not for each task.
 type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
+/// Bounds of the backoff between restarts. A task that has run for longer than the maximum starts over at the minimum.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+
+/// The state of a background task.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TaskState {
+    /// How often it has ended or panicked.
+    pub failures: u32,
+    /// False while it waits for its restart.
+    pub is_running: bool,
+}
+
 /// Spawns named tasks and waits for them on shutdown.
 #[derive(Debug, Clone, Default)]
 pub struct Supervisor {
     announced: CancellationToken,
     stop: CancellationToken,
+    failed: CancellationToken,
     tasks: TaskTracker,
+    states: Arc<Mutex<BTreeMap<&'static str, TaskState>>>,
 }
 
 impl Supervisor {
@@ -28,8 +48,8 @@ impl Supervisor {
     /// Creates a supervisor for a part of the agent that may stop earlier. It stops with its parent at the latest.
     #[must_use]
     pub fn part(&self) -> Self {
-        let announced = self.announced.clone();
-        let part = Self { announced, stop: self.stop.child_token(), tasks: TaskTracker::new() };
+        let (announced, failed) = (self.announced.clone(), self.failed.clone());
+        let part = Self { announced, failed, stop: self.stop.child_token(), ..Self::default() };
         let ending = part.clone();
         self.spawn("part", async move {
             ending.stop.cancelled().await;
@@ -82,10 +102,119 @@ impl Supervisor {
         });
     }
 
+    /// Runs a background task until the agent stops. If it ends or panics, starts it again with backoff.
+    pub fn keep_running<F>(&self, name: &'static str, mut start: impl FnMut() -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.keep_erased_running(name, Box::new(move || Box::pin(start())));
+    }
+
+    fn keep_erased_running(
+        &self,
+        name: &'static str,
+        mut start: Box<dyn FnMut() -> Task<()> + Send>,
+    ) {
+        let supervisor = self.clone();
+        self.spawn_until_stop(name, async move {
+            let mut backoff = BACKOFF_MIN;
+            loop {
+                let started = Instant::now();
+                supervisor.run_until_failure(name, start()).await;
+                if started.elapsed() > BACKOFF_MAX {
+                    backoff = BACKOFF_MIN;
+                }
+                sleep(backoff).await;
+                tracing::error!("a background task has failed; restarting it");
+                backoff = (backoff * 2).min(BACKOFF_MAX);
+            }
+        });
+    }
+
+    /// Runs a background task that cannot be restarted alone, because it owns a queue or other tasks. If it ends or
+    /// panics, [`Supervisor::essential_task_failed`] completes.
+    pub fn spawn_essential<F>(&self, name: &'static str, task: F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (supervisor, task): (_, Task<()>) = (self.clone(), Box::pin(task));
+        self.spawn_until_stop(name, async move {
+            supervisor.run_until_failure(name, task).await;
+            // Most tasks end when the core panics, which reports a better reason.
+            sleep(BACKOFF_MIN).await;
+            tracing::error!("an essential task has failed");
+            supervisor.failed.cancel();
+        });
+    }
+
+    /// Completes when the whole agent has to restart.
+    pub async fn essential_task_failed(&self) {
+        self.failed.cancelled().await;
+    }
+
+    /// Returns the state of each background task.
+    pub fn task_states(&self) -> BTreeMap<&'static str, TaskState> {
+        self.states().clone()
+    }
+
+    fn states(&self) -> MutexGuard<'_, BTreeMap<&'static str, TaskState>> {
+        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn run_until_failure(&self, name: &'static str, task: Task<()>) {
+        self.states().entry(name).or_default().is_running = true;
+        // A panic has been logged already.
+        _ = self.spawn(name, self.stop.clone().run_until_cancelled_owned(task)).await;
+        self.states().entry(name).and_modify(|state| {
+            *state = TaskState { failures: state.failures + 1, is_running: false };
+        });
+    }
+
     /// Cancels all tasks and waits for them to end.
     pub async fn stop(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_that_panics_or_ends_is_restarted_with_backoff() {
+        let supervisor = Supervisor::new();
+        let mut starts = 0;
+        supervisor.keep_running("alerts", move || {
+            starts += 1;
+            async move {
+                assert_ne!(starts, 1, "the first start panics");
+                if starts > 2 {
+                    pending::<()>().await;
+                }
+            }
+        });
+        for (seconds, failures, is_running) in [(0.5, 1, false), (2.0, 2, false), (1.0, 2, true)] {
+            sleep(Duration::from_secs_f32(seconds)).await;
+            assert_eq!(supervisor.task_states()["alerts"], TaskState { failures, is_running });
+        }
+        supervisor.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_essential_task_fails_the_agent_unless_it_was_stopped() {
+        let agent = Supervisor::new();
+        let has_failed = async || timeout(BACKOFF_MAX, agent.essential_task_failed()).await.is_ok();
+        let stopped = agent.part();
+        stopped.spawn_essential("observer", pending());
+        stopped.stop().await;
+        assert!(!has_failed().await);
+        agent.part().spawn_essential("observer", async { panic!("a bug") });
+        assert!(has_failed().await);
     }
 }
