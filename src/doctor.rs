@@ -2,6 +2,7 @@
 //! data is passed in as API types. Only [`fix`] and `open_ports` change something.
 
 mod cluster;
+mod docker_chains;
 mod firewall;
 mod kernel;
 mod machine;

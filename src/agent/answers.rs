@@ -144,6 +144,10 @@ impl<E: Engine> Agent<E> {
             Request::GitChecks => Answer::GitChecks(self.git.checks()),
             Request::Check => Answer::Findings(self.check_here(cluster).await),
             Request::Fix => Answer::Findings(self.fix_here(cluster).await),
+            Request::Reboot(boot_id) => {
+                let started = cluster.reboot(&boot_id).await;
+                started.map_or_else(Answer::Refused, |()| Answer::Rebooting)
+            }
             Request::Tokens => {
                 tokens::list_here(cluster).await.map_or_else(Answer::Refused, Answer::Tokens)
             }
@@ -198,6 +202,7 @@ fn foreign(from: &HostId, request: &Request) -> Option<ApiError> {
         | Request::GitChecks
         | Request::Check
         | Request::Fix
+        | Request::Reboot(_)
         | Request::Tokens
         | Request::RevokeToken(_)
         | Request::CheckToken(_)

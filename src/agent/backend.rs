@@ -17,8 +17,9 @@ use crate::api::{
     Difference, EventsQuery, Happening, HostChange, HostChanged, HostDetail, HostPlan, ImageKnown,
     InitRequest, JoinRequest, LeaveRequest, Left, LogLine, LogsQuery, NetworkReport, NetworkView,
     Node, OperatorRemoved, OperatorRequest, OperatorToken, OperatorView, PeerReport, PlanPreview,
-    PlanQuery, Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal,
-    ResolverReport, RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest, Told,
+    PlanQuery, RebootPlan, RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest,
+    RenewRequest, Renewal, ResolverReport, RevisionView, Status, SubmitRequest, Submitted, Token,
+    TokenRequest, Told,
 };
 use crate::docker::{BoxStream, BuildEvent, BuildImage, Engine};
 use crate::logic::core::Core;
@@ -155,6 +156,14 @@ impl<E: Engine> Backend for Agent<E> {
     ) -> Result<HostChanged, ApiError> {
         let cluster = self.cluster()?;
         self.change_host_from_here(&cluster, &asker.by(), change).await
+    }
+
+    async fn reboot_host(
+        &self,
+        asker: &Asker,
+        request: RebootRequest,
+    ) -> Result<RebootPlan, ApiError> {
+        self.reboot(&*self.cluster()?, &asker.by(), request).await
     }
 
     async fn remove_node(

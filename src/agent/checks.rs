@@ -1,11 +1,16 @@
 //! Lets all hosts check themselves for `muster doctor`, and repair what is safe to repair.
 
+mod targets;
+mod traffic;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
 use super::alerts::problems::describe;
 use super::audit::Changed;
+use super::boot;
 use super::cluster::Cluster;
 use super::dashboard::stored::Settings;
 use super::handle::Agent;
@@ -13,8 +18,10 @@ use super::rpc::{Answer, Request};
 use crate::api::{ApiError, Asker, Checks, Finding, SilentHost, Verdict};
 use crate::docker::Engine;
 use crate::doctor::{self, Port, Standing, Subject};
-use crate::logic::alerts::standbys::{Overdue, overdue};
+use crate::logic::alerts::standbys::{Overdue, overdue, without_failover};
+use crate::logic::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use crate::model::StoredName;
+use crate::supervisor::TaskState;
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK: Duration = Duration::from_secs(45);
@@ -27,6 +34,15 @@ impl<E: Engine> Checks for Agent<E> {
         let now = cluster.core.now().wall;
         let late = cluster.core.look(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
+        for volume in cluster.core.look(|core| without_failover(&core.view())).await? {
+            let found =
+                format!("volume `{volume}` has `failover: auto`, but no host can take over");
+            let remedy = format!(
+                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, with another one that suits its services \
+                 and is not drained"
+            );
+            all.push(Finding::warning("standby", found, remedy));
+        }
         Ok(all)
     }
 
@@ -76,10 +92,19 @@ impl<E: Engine> Agent<E> {
             overlay: cluster.settings.overlay,
             agent: Standing::Member,
         };
-        let (mut findings, resolver) =
-            tokio::join!(doctor::examine(&subject), self.look_at_resolver(cluster));
+        let (mut findings, resolver, traffic) = tokio::join!(
+            doctor::examine(&subject),
+            self.look_at_resolver(cluster),
+            traffic::examine(cluster)
+        );
         findings.extend(doctor::examine_ports(web_ports(cluster).await).await);
         findings.extend(doctor::judge_resolver(None, &resolver));
+        findings.extend(traffic);
+        findings.extend(judge_tasks(&cluster.supervisor.task_states()));
+        if boot::is_reboot_required() {
+            let remedy = format!("run `muster node reboot {}`", cluster.settings.name);
+            findings.push(Finding::warning("reboot", "installed updates need a reboot", remedy));
+        }
         findings.extend(cluster.failures.all().into_iter().map(undelivered));
         findings
     }
@@ -100,6 +125,22 @@ async fn web_ports<E: Engine>(cluster: &Cluster<E>) -> Vec<Port> {
     ingress.chain(dashboard.map(|settings| Port::of_dashboard(settings.served.port))).collect()
 }
 
+fn judge_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
+    let failed = tasks.iter().filter(|(_, state)| state.failures > 0);
+    let finding = |(name, TaskState { failures, is_running }): (&&str, &TaskState)| {
+        let found = |state| format!("the background task `{name}` {state}; failures: {failures}");
+        let remedy = "report a bug with the agent's log, from `journalctl -u muster`";
+        match is_running {
+            true => Finding::warning("tasks", found("was restarted"), remedy),
+            false => Finding::problem("tasks", found("is waiting for its restart"), remedy),
+        }
+    };
+    match Vec::from_iter(failed.map(finding)) {
+        none if none.is_empty() => vec![Finding::ok("tasks", "all background tasks are running")],
+        findings => findings,
+    }
+}
+
 fn unprotected(overdue: &Overdue) -> Finding {
     let remedy = match overdue.hosts.first() {
         Some(host) => format!("check the free disk space and the agent's log on `{host}`"),
@@ -113,4 +154,19 @@ fn undelivered((name, reason): (StoredName, String)) -> Finding {
     let remedy =
         format!("check the receiver, or replace the settings with `{command} add {}`", name.name);
     Finding::problem("delivery", format!("cannot send to {name}: {reason}"), remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_task_is_a_problem_until_it_runs_again() {
+        for (failures, is_running, expected) in
+            [(0, true, Verdict::Ok), (1, false, Verdict::Problem), (1, true, Verdict::Warning)]
+        {
+            let findings = judge_tasks(&[("git", TaskState { failures, is_running })].into());
+            assert_eq!(Vec::from_iter(findings.iter().map(|one| one.verdict)), [expected]);
+        }
+    }
 }

@@ -13,7 +13,7 @@ pub(super) enum End {
     Asked,
     /// It has to restart with another subnet.
     Moved,
-    /// Its core panicked. The next one has to ignore this data.
+    /// Its core or an essential task panicked. The next core has to ignore this data.
     Panicked(BTreeSet<Suspect>),
 }
 

@@ -46,7 +46,7 @@ const ASK_CHECKS: Duration = Duration::from_secs(1);
 
 /// Starts polling.
 pub(super) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
-    cluster.supervisor.spawn_until_stop("git", rounds::run(agent.clone(), Arc::clone(cluster)));
+    agent.keep_running(cluster, "git", rounds::run);
 }
 
 #[async_trait]

@@ -81,7 +81,7 @@ impl ImageFetcher {
             platform,
             counters: Arc::clone(&counters),
         };
-        supervisor.spawn_until_stop("images", worker.run(inbox));
+        supervisor.spawn_essential("images", worker.run(inbox));
         Self { requests, counters, limit }
     }
 

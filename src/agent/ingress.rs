@@ -89,9 +89,9 @@ impl Ingress {
         let (done, applied) = watch::channel(Applied::default());
         let (wake, woken) = watch::channel(0);
         let process = Process::new(folder.to_owned());
-        supervisor.spawn_until_stop("ingress", keep_up_to_date(process, changes, done));
+        supervisor.spawn_essential("ingress", keep_up_to_date(process, changes, done));
         let awaiting = listen_for_requests(folder.to_owned(), applied.clone(), wake);
-        supervisor.spawn_until_stop("awaited services", awaiting);
+        supervisor.spawn_essential("awaited services", awaiting);
         let (wanted, folder) = (Arc::new(wanted), folder.to_owned());
         Self { wanted, applied, woken, folder, before: Arc::default() }
     }

@@ -80,7 +80,7 @@ impl Ledger {
             is_failing: false,
             orders: Vec::new(),
         };
-        supervisor.spawn_until_stop("ledger", writer.run(inbox));
+        supervisor.spawn_essential("ledger", writer.run(inbox));
         Self { queue, n_waiting, gate }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::ask::alive;
 use super::audit::Changed;
 use super::cluster::{Cluster, MEETING_LOOK};
-use super::handle::Agent;
+use super::handle::{Agent, at_once};
 use super::setup;
 use crate::api::{ApiError, LeaveRequest, Left, Status};
 use crate::docker::Engine;
@@ -28,6 +28,25 @@ impl<E: Engine> Agent<E> {
             self.cluster.send_replace(Some(cluster));
         }
         Ok(())
+    }
+
+    /// Runs a background task, and restarts it after a failure. It may only end once this host has been removed.
+    pub(super) fn keep_running<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        cluster: &Arc<Cluster<E>>,
+        name: &'static str,
+        task: fn(Self, Arc<Cluster<E>>) -> F,
+    ) {
+        let (agent, own) = (self.clone(), Arc::clone(cluster));
+        cluster.supervisor.keep_running(name, move || {
+            let (task, removed) = (task(agent.clone(), Arc::clone(&own)), own.removed.clone());
+            async move {
+                task.await;
+                if *removed.borrow() {
+                    std::future::pending::<()>().await;
+                }
+            }
+        });
     }
 
     /// Returns once the core responds, or immediately if there is none. Never returns if the core is dead.
@@ -59,6 +78,10 @@ impl<E: Engine> Agent<E> {
         meeting: Duration,
     ) -> Result<Status, ApiError> {
         let _one = self.setting_up.try_acquire().map_err(|_| busy())?;
+        let info = at_once(self.engine.info()).await.and_then(Result::ok);
+        if let Some(docker) = info.and_then(|info| info.offers.unsupported) {
+            return Err(ApiError::user(docker.to_string()).hint(docker.hint()));
+        }
         self.become_alone().await?;
         let made = make.await;
         self.note_membership(what, &made).await;

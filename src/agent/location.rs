@@ -114,7 +114,7 @@ pub(super) fn start<E: Engine>(
         contacts: None,
         silent_since: BTreeMap::new(),
     };
-    supervisor.spawn_until_stop("location", locator.run(intents));
+    supervisor.spawn_essential("location", locator.run(intents));
 }
 
 struct Locator<E> {

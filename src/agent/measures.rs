@@ -83,7 +83,7 @@ impl Measures {
         let (requests, inbox) = mpsc::channel(QUEUE);
         let measures = Self { kept: Arc::default(), requests };
         let surveyor = Surveyor { engine, core, kept: Arc::clone(&measures.kept) };
-        supervisor.spawn_until_stop("measures", surveyor.run(inbox));
+        supervisor.spawn_essential("measures", surveyor.run(inbox));
         measures
     }
 

@@ -36,6 +36,7 @@ mod audit;
 mod authority;
 mod backend;
 mod backup;
+mod boot;
 mod builds;
 mod certificates;
 mod changes;
@@ -86,6 +87,7 @@ mod progress;
 mod projects;
 mod provider;
 mod question;
+mod reboot;
 mod removal;
 mod renewal;
 mod renumber;
@@ -94,6 +96,7 @@ mod rpc;
 mod scaling;
 mod setup;
 mod shares;
+mod shutdown;
 mod standby;
 mod startup;
 mod stats;
@@ -201,6 +204,9 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Signals)?;
     let manager = Manager::from_environment().map_err(StartError::Manager)?.map(Arc::new);
+    if manager.is_some() {
+        watchdog::keep_code_in_memory();
+    }
     let mut panics = Panics::default();
     loop {
         // Both branches are cancel-safe.
@@ -216,7 +222,7 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
             End::Moved => {}
             End::Panicked(quarantine) => {
                 let pause = panics.note(Instant::now(), quarantine);
-                tracing::error!(?pause, "the core panicked; restarting the agent");
+                tracing::error!(?pause, "restarting the agent after a panic");
                 // The core is dead, so the process handles the restart.
                 manager.iter().for_each(|manager| manager.tell(News::Well));
                 if tokio::time::timeout(pause, asked).await.is_ok() {
@@ -263,10 +269,12 @@ async fn run_once(
     let end = tokio::select! {
         () = asked => End::Asked,
         end = ended(&agent.end) => end,
+        () = supervisor.essential_task_failed() => End::Panicked(agent.panics.quarantine().clone()),
     };
     tracing::info!(?end, "the agent is stopping; containers keep running");
     if let Some(manager) = manager.filter(|_| end == End::Asked) {
         manager.tell(News::Stopping);
+        shutdown::drain_if_shutting_down(&agent, &manager).await;
     }
     let has_tunnels = |tunnels: &Tunnels| !tunnels.states().is_empty();
     let is_dead = matches!(end, End::Panicked(_));

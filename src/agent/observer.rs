@@ -1,6 +1,7 @@
 //! Observes the engine: after each hint about a change, after each operation, and periodically. Runs one observation at
 //! a time, so that an older result never overwrites a newer one.
 
+mod handle;
 mod ports;
 
 use std::path::PathBuf;
@@ -9,16 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+pub(super) use self::handle::{ObserverHandle, channel};
+use self::handle::{Request, Requests, What};
 use super::adoption::Adoptions;
 use super::core_handle::CoreHandle;
-use super::devices;
 use super::gauge::Gauge;
 use super::processes::Processes;
 use super::requests::owner;
 use super::standby::pauses::Pauses;
+use super::{boot, devices};
 use crate::docker::{Engine, EngineError, EngineInfo, Labelled, Offers};
 use crate::doctor::space_of;
 use crate::logic::busy::Busy;
@@ -31,80 +34,12 @@ use crate::swarm::{Store, Transport};
 
 /// Interval of periodic observations, as the event stream may lose events.
 const RESYNC: Duration = Duration::from_secs(5);
-/// Number of waiting requests. One observation answers all of them.
-const QUEUE: usize = 256;
 /// Time for which to collect events, as engine changes occur in bursts. Short enough to remove the endpoint of a
 /// stopped container on every host within a quarter of a second.
 const BURST: Duration = Duration::from_millis(50);
 
 /// Interval between checks of the containers' processes while the engine does not respond.
 const PULSE: Duration = Duration::from_millis(250);
-
-/// What to observe.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
-    /// Containers, networks and volumes.
-    Usual,
-    /// Also the list of images, which the daemon returns slowly.
-    Images,
-    /// Also the host itself, with the ports that other programs use.
-    Host,
-    /// Also the disk space, because something did not fit.
-    Room,
-}
-
-/// A request that waits for an observation.
-#[derive(Debug)]
-struct Request {
-    what: What,
-    reply: oneshot::Sender<()>,
-}
-
-/// Requests observations of the engine.
-#[derive(Debug, Clone)]
-pub(super) struct ObserverHandle {
-    requests: mpsc::Sender<Request>,
-}
-
-impl ObserverHandle {
-    /// Returns once the core has received the engine's current state, including images.
-    pub(super) async fn refresh(&self) {
-        self.ask(What::Images).await;
-    }
-
-    /// Returns once the core has received the current containers, networks and volumes.
-    pub(super) async fn look(&self) {
-        self.ask(What::Usual).await;
-    }
-
-    /// Returns once the core has received the current facts about this host.
-    pub(super) async fn look_at_host(&self) {
-        self.ask(What::Host).await;
-    }
-
-    /// Like [`Self::refresh`], after the engine's disk ran out of space: the core learns that it is full.
-    pub(super) async fn out_of_room(&self) {
-        self.ask(What::Room).await;
-    }
-
-    async fn ask(&self, what: What) {
-        let (reply, done) = oneshot::channel();
-        if self.requests.send(Request { what, reply }).await.is_ok() {
-            // The observer only stops with the agent.
-            let _ = done.await;
-        }
-    }
-}
-
-/// Receives requests of an [`ObserverHandle`] before the observer's task is started.
-#[derive(Debug)]
-pub(super) struct Requests(mpsc::Receiver<Request>);
-
-/// Returns a handle and its receiver.
-pub(super) fn channel() -> (ObserverHandle, Requests) {
-    let (requests, inbox) = mpsc::channel(QUEUE);
-    (ObserverHandle { requests }, Requests(inbox))
-}
 
 /// What the observer uses to observe.
 #[derive(Debug)]
@@ -144,7 +79,7 @@ pub(super) fn start<E: Engine>(
         is_away: false,
         is_adapted: false,
     };
-    supervisor.spawn_until_stop("observer", observer.run(requests.0));
+    supervisor.spawn_essential("observer", observer.run(requests.0));
 }
 
 struct Observer<E> {
@@ -212,6 +147,9 @@ impl<E: Engine> Observer<E> {
             }
             while let Ok(request) = inbox.try_recv() {
                 requests.push(request);
+            }
+            if requests.iter().any(|request| request.what == What::Shutdown) {
+                self.set_facts(|facts| facts.boot.shutting_down = true).await;
             }
             // The following observation covers all pending hints.
             while hints.next().now_or_never().flatten().is_some() {}
@@ -329,7 +267,7 @@ impl<E: Engine> Observer<E> {
                 self.is_away = true;
                 self.is_adapted = false;
                 tracing::warn!(%error, "Docker does not respond");
-                EngineInfo { version: String::new(), ..unknown_engine() }
+                unknown_engine()
             }
         };
         let offers = info.offers;
@@ -345,6 +283,7 @@ impl<E: Engine> Observer<E> {
         let store_failing = self.eyes.store.is_failing();
         self.set_facts(|facts| {
             facts.store_failing = store_failing;
+            facts.boot.reboot_required = boot::is_reboot_required();
             facts.engine_version.clone_from(&info.version);
             if !info.version.is_empty() {
                 facts.platform.clone_from(&info.platform);

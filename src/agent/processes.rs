@@ -1,7 +1,8 @@
 //! Detects running containers through their processes, the only information available while Docker does not respond.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::PathBuf;
 
 use crate::logic::operation::Observation;
 use crate::model::ContainerState;
@@ -36,11 +37,20 @@ impl Processes {
 
 /// Returns the ids of all containers that have a process.
 async fn containers_alive() -> BTreeSet<String> {
+    of_containers().await.into_keys().collect()
+}
+
+/// Returns the folder in `/proc` of the first process of each container, by container id.
+pub(super) async fn of_containers() -> BTreeMap<String, PathBuf> {
     // There may be thousands of processes.
     let read = || {
-        let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let groups = processes.filter_map(|one| fs::read_to_string(one.path().join("cgroup")).ok());
-        groups.flat_map(|text| ids(&text)).collect()
+        let mut first = BTreeMap::new();
+        for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            for id in ids(&fs::read_to_string(process.path().join("cgroup")).unwrap_or_default()) {
+                first.entry(id).or_insert_with(|| process.path());
+            }
+        }
+        first
     };
     tokio::task::spawn_blocking(read).await.unwrap_or_default()
 }

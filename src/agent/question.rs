@@ -16,6 +16,8 @@ const OUTSIDE: &str = "a.root-servers.net";
 /// Timeout. A resolver reports failed forwards after a few seconds.
 const PATIENCE: Duration = Duration::from_secs(6);
 
+type Opened = std::io::Result<std::net::UdpSocket>;
+
 /// Tests the resolver at `address`, which belongs to this host.
 pub(super) async fn report(address: Ipv4Addr) -> ResolverReport {
     let (cluster, outside) = tokio::join!(
@@ -25,9 +27,24 @@ pub(super) async fn report(address: Ipv4Addr) -> ResolverReport {
     ResolverReport { address, cluster, outside }
 }
 
+/// Resolves a cluster name through a socket of a container.
+pub(super) async fn from_socket(socket: Opened, resolver: Ipv4Addr) -> NameReport {
+    look_up_with(socket, (resolver, PORT), VERSION, RecordType::TXT).await
+}
+
 async fn look_up(resolver: Ipv4Addr, port: u16, name: &str, kind: RecordType) -> NameReport {
+    // Use a source address from the pool, as others are refused.
+    look_up_with(std::net::UdpSocket::bind((resolver, 0)), (resolver, port), name, kind).await
+}
+
+async fn look_up_with(
+    socket: Opened,
+    to: (Ipv4Addr, u16),
+    name: &str,
+    kind: RecordType,
+) -> NameReport {
     let begun = Instant::now();
-    let answer = timeout(PATIENCE, ask(resolver, port, name, kind)).await;
+    let answer = timeout(PATIENCE, ask(socket, to, name, kind)).await;
     let silence = || Err(format!("no response within {} s", PATIENCE.as_secs()));
     match answer.unwrap_or_else(|_| silence()) {
         Ok(()) => {
@@ -38,17 +55,24 @@ async fn look_up(resolver: Ipv4Addr, port: u16, name: &str, kind: RecordType) ->
     }
 }
 
-async fn ask(resolver: Ipv4Addr, port: u16, name: &str, kind: RecordType) -> Result<(), String> {
+async fn ask(
+    socket: Opened,
+    to: (Ipv4Addr, u16),
+    name: &str,
+    kind: RecordType,
+) -> Result<(), String> {
     let words = |error: &dyn std::error::Error| error.to_string();
     let mut question = Message::query();
     question.metadata.recursion_desired = true;
     let name = Name::from_ascii(name).map_err(|error| words(&error))?;
     question.add_query(Query::query(name, kind));
     let bytes = question.to_vec().map_err(|error| words(&error))?;
-    // Use a source address from the pool, as others are refused.
-    let socket = UdpSocket::bind((resolver, 0)).await;
-    let socket = socket.map_err(|error| format!("cannot send queries from {resolver}: {error}"))?;
-    socket.connect((resolver, port)).await.map_err(|error| words(&error))?;
+    let socket = socket.and_then(|socket| {
+        socket.set_nonblocking(true)?;
+        UdpSocket::from_std(socket)
+    });
+    let socket = socket.map_err(|error| format!("cannot send queries: {error}"))?;
+    socket.connect(to).await.map_err(|error| words(&error))?;
     socket.send(&bytes).await.map_err(|error| words(&error))?;
     let mut buffer = [0; 4096];
     loop {

@@ -58,7 +58,7 @@ pub(super) fn start(
     supervisor: &Supervisor,
 ) -> Resolver {
     let resolver = Resolver::default();
-    supervisor.spawn_until_stop("resolver", run(pool, subnet, names, resolver.clone()));
+    supervisor.spawn_essential("resolver", run(pool, subnet, names, resolver.clone()));
     resolver
 }
 

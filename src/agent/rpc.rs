@@ -130,6 +130,8 @@ pub(super) enum Request {
     Check,
     /// Lets the host repair what is safe to repair.
     Fix,
+    /// Reboots the host, if this is the id of its current boot.
+    Reboot(String),
     /// Returns the host's tokens that can still be used.
     Tokens,
     /// Revokes the token with this id, if the host has issued it.
@@ -159,6 +161,7 @@ impl Request {
             Self::Submit(_) | Self::SubmitFor(..) => "submit",
             Self::Store(_) => "store",
             Self::CheckPorts(_) => "check ports",
+            Self::Reboot(_) => "reboot",
             Self::CheckProxy => "check proxy",
             Self::CheckAddresses(_) => "check addresses",
             Self::CheckImage(_) => "check image",
@@ -248,6 +251,8 @@ pub(super) enum Answer {
     GitChecks(BTreeMap<AppName, WallSeconds>),
     /// To [`Request::Check`] and [`Request::Fix`].
     Findings(Vec<Finding>),
+    /// To [`Request::Reboot`].
+    Rebooting,
     /// To [`Request::Tokens`] and [`Request::RevokeToken`].
     Tokens(Vec<TokenView>),
     /// To [`Request::CheckToken`]: the reason, if it has ended.

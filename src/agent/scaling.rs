@@ -45,7 +45,7 @@ pub(super) fn start<E: Engine>(
     supervisor: &Supervisor,
 ) {
     let gauge = Gauge { engine, core, measures, ingress };
-    supervisor.spawn_until_stop("scaling", gauge.run());
+    supervisor.spawn_essential("scaling", gauge.run());
 }
 
 struct Gauge<E> {

@@ -37,8 +37,8 @@ use super::trends::shared::SharedTrends;
 use super::volume_backups::together::Together;
 use super::volumes::{Mover, arrivals, expiry};
 use super::{
-    alerts, authority, certificates, dashboard, git_deploys, location, log_sinks, observer, paths,
-    provider, removal, renewal, renumber, resolver, scaling, standby, volume_backups,
+    alerts, authority, boot, certificates, dashboard, git_deploys, location, log_sinks, observer,
+    paths, provider, removal, renewal, renumber, resolver, scaling, standby, volume_backups,
 };
 use crate::api::ApiError;
 use crate::docker::Engine;
@@ -160,11 +160,6 @@ pub(super) fn start<E: Engine>(
         pauses: Arc::clone(&pauses),
     };
     observer::start(eyes, core.clone(), told, requests, supervisor);
-    let adopting = Arc::clone(&adoptions).watch(core.clone(), observer.clone());
-    supervisor.spawn_until_stop("adoptions", adopting);
-    let keep = agent.config.keep_images;
-    let cleanup = cleanup::run(Arc::clone(&agent.engine), core.clone(), Arc::clone(&managed), keep);
-    supervisor.spawn_until_stop("old-images", cleanup);
     let ingress = Ingress::start(&agent.config.data_dir, supervisor);
     let measures = Measures::start(Arc::clone(&agent.engine), core.clone(), supervisor);
     scaling::start(
@@ -176,7 +171,6 @@ pub(super) fn start<E: Engine>(
     );
     let encryption = agent.encryption().clone();
     let keys = Keys::new(agent.config.data_dir.clone(), encryption, transport.clone());
-    supervisor.spawn_until_stop("renewal", keys.clone().renew());
     let (tunnel, opened) = mpsc::channel(TUNNELS);
     let tunnels = (settings.overlay == Overlay::Quic).then(|| {
         let me = (identity.host().clone(), settings.pool);
@@ -192,9 +186,9 @@ pub(super) fn start<E: Engine>(
         supervisor,
     );
     let reporting = ingress.clone().report_problems(core.clone());
-    supervisor.spawn_until_stop("ingress problems", reporting);
+    supervisor.spawn_essential("ingress problems", reporting);
     let telling = tell_applied(applied, firewall, ingress.clone(), core.clone());
-    supervisor.spawn_until_stop("in place", telling);
+    supervisor.spawn_essential("in place", telling);
     let resolver = resolver::start(settings.pool, settings.subnet, tables, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
@@ -236,31 +230,43 @@ pub(super) fn start<E: Engine>(
     });
     location::start(&cluster, &agent.config, intents, &facts);
     let inbox = Inbox { agent: agent.clone(), cluster: Arc::clone(&cluster), tunnel };
-    supervisor.spawn_until_stop("incoming", inbox.run(incoming));
-    supervisor.spawn_until_stop("provider", provider::serve(Arc::clone(&cluster), asks));
-    supervisor.spawn_until_stop("slice", renumber::watch(agent.clone(), Arc::clone(&cluster)));
-    let handing = authority::hand_on(agent.clone(), Arc::clone(&cluster));
-    supervisor.spawn_until_stop("authority", handing);
-    let backups = volume_backups::rounds::run(agent.clone(), Arc::clone(&cluster));
-    supervisor.spawn_until_stop("backups", backups);
-    supervisor.spawn_until_stop("spare images", spares::run(agent.clone(), Arc::clone(&cluster)));
-    let certificates = certificates::rounds::run(agent.clone(), Arc::clone(&cluster));
-    supervisor.spawn_until_stop("certificates", certificates);
-    supervisor.spawn_until_stop("standby copies", standby::rounds::run(Arc::clone(&cluster)));
-    supervisor.spawn_until_stop("volume moves", arrivals::run(Arc::clone(&cluster)));
-    supervisor.spawn_until_stop("old data", expiry::run(Arc::clone(&cluster)));
-    supervisor.spawn_until_stop("alerts", alerts::rounds::run(agent.clone(), Arc::clone(&cluster)));
-    let forwarding = log_sinks::forward::run(Arc::clone(&cluster), agent.config.data_dir.clone());
-    supervisor.spawn_until_stop("log sinks", forwarding);
-    supervisor.spawn("trends", sampler::run(Arc::clone(&cluster), agent.config.data_dir.clone()));
-    let measuring = super::projects::volumes::run(agent.clone(), Arc::clone(&cluster));
-    supervisor.spawn_until_stop("volume sizes", measuring);
-    git_deploys::start(agent, &cluster);
-    dashboard::start(agent, &cluster);
-    if cluster.identity.is_restored() {
-        supervisor.spawn_until_stop("removals", removal::tell_removed(Arc::clone(&cluster)));
-    }
+    supervisor.spawn_essential("incoming", inbox.run(incoming));
+    supervisor.spawn_essential("provider", provider::serve(Arc::clone(&cluster), asks));
+    start_background_tasks(agent, &cluster);
     Ok(cluster)
+}
+
+fn start_background_tasks<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+    agent.keep_running(cluster, "subnet", renumber::watch);
+    agent.keep_running(cluster, "authority", authority::hand_on);
+    agent.keep_running(cluster, "renewal", |_, cluster| cluster.keys.clone().renew());
+    agent.keep_running(cluster, "backups", volume_backups::rounds::run);
+    agent.keep_running(cluster, "spare images", spares::run);
+    agent.keep_running(cluster, "certificates", certificates::rounds::run);
+    agent.keep_running(cluster, "volume moves", |_, cluster| arrivals::run(cluster));
+    agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
+    agent.keep_running(cluster, "alerts", alerts::rounds::run);
+    agent.keep_running(cluster, "volume sizes", super::projects::volumes::run);
+    agent.keep_running(cluster, "adoptions", |_, cluster| {
+        Arc::clone(&cluster.adoptions).watch(cluster.core.clone(), cluster.observer.clone())
+    });
+    if agent.config.keep_images.is_some() {
+        agent.keep_running(cluster, "old images", |agent, cluster| {
+            let (engine, managed) = (Arc::clone(&cluster.engine), Arc::clone(&cluster.managed));
+            cleanup::run(engine, cluster.core.clone(), managed, agent.config.keep_images)
+        });
+    }
+    let (supervisor, folder) = (&cluster.supervisor, &agent.config.data_dir);
+    // It starts by resuming all paused containers, which is only safe while no other host is copying.
+    supervisor.spawn_essential("standby copies", standby::rounds::run(Arc::clone(cluster)));
+    let forwarding = log_sinks::forward::run(Arc::clone(cluster), folder.clone());
+    supervisor.spawn_essential("log sinks", forwarding);
+    supervisor.spawn("trends", sampler::run(Arc::clone(cluster), folder.clone()));
+    git_deploys::start(agent, cluster);
+    dashboard::start(agent, cluster);
+    if cluster.identity.is_restored() {
+        supervisor.spawn_until_stop("removals", removal::tell_removed(Arc::clone(cluster)));
+    }
 }
 
 /// Reports to the core which network configuration is applied.
@@ -290,6 +296,7 @@ fn facts(settings: &Settings) -> HostFacts {
         labels: settings.labels.clone(),
         agent_version: version,
         agent_commit: commit.unwrap_or_default(),
+        boot: boot::current(),
         sctp: network::has_sctp(),
         ipv6: settings.overlay == Overlay::Quic && network::has_ipv6(),
         ..HostFacts::new(settings.name.clone(), settings.advertise, settings.subnet)

@@ -9,6 +9,8 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use rustix::mm::{MlockAllFlags, mlockall};
+
 /// Number of messages within the watchdog timeout.
 const PINGS: u32 = 3;
 
@@ -21,15 +23,26 @@ pub(super) enum News {
     Well,
     /// The agent is stopping as requested.
     Stopping,
+    /// It needs this much more time to stop.
+    Extend(Duration),
 }
 
 impl News {
-    fn words(self) -> &'static [u8] {
+    fn words(self) -> String {
         match self {
-            Self::Ready => b"READY=1",
-            Self::Well => b"WATCHDOG=1",
-            Self::Stopping => b"STOPPING=1",
+            Self::Ready => "READY=1".to_owned(),
+            Self::Well => "WATCHDOG=1".to_owned(),
+            Self::Stopping => "STOPPING=1".to_owned(),
+            Self::Extend(time) => format!("EXTEND_TIMEOUT_USEC={}", time.as_micros()),
         }
+    }
+}
+
+/// Locks the pages of the program once they are used. A host that is short of memory would otherwise keep evicting
+/// them, and the agent would miss probes while it waits for the disk.
+pub(super) fn keep_code_in_memory() {
+    if let Err(error) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::ONFAULT) {
+        tracing::debug!(%error, "cannot lock the program in memory");
     }
 }
 
@@ -73,7 +86,7 @@ impl Manager {
 
     /// Sends a message. Failures are logged; the service manager handles missing messages.
     pub(super) fn tell(&self, news: News) {
-        if let Err(error) = self.socket.send_to_addr(news.words(), &self.address) {
+        if let Err(error) = self.socket.send_to_addr(news.words().as_bytes(), &self.address) {
             tracing::warn!(%error, ?news, "cannot notify the service manager");
         }
     }

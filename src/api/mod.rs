@@ -357,6 +357,10 @@ pub trait Backend:
     /// Drains or labels a host, and stores the change durably on min(2, live) hosts. The host may be offline.
     async fn change_host(&self, asker: &Asker, change: HostChange)
     -> Result<HostChanged, ApiError>;
+    /// Starts to reboot a host, or returns what that would do.
+    async fn reboot_host(&self, _: &Asker, _: RebootRequest) -> Result<RebootPlan, ApiError> {
+        Err(ApiError::user("this agent cannot reboot hosts"))
+    }
     /// Permanently removes a host from the cluster, or returns what that would change.
     async fn remove_node(&self, asker: &Asker, request: RemoveRequest)
     -> Result<Removal, ApiError>;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Node, ReplicaView};
-use crate::model::{AppName, Availability, Liveness, ReplicaId};
+use crate::model::{AppName, Availability, HostId, Liveness, ReplicaId};
 
 /// `muster node drain`, `activate` and `label`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -56,6 +56,30 @@ pub struct Stays {
     /// Name of a host where it can run if the volume is moved there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fits: Option<String>,
+}
+
+/// `muster node reboot`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RebootRequest {
+    /// The host's name or id.
+    pub host: String,
+    /// The boot to end, from [`RebootPlan::boot_id`], so that a repeated request cannot reboot the host twice. Without
+    /// it, the request only returns the plan.
+    #[serde(default)]
+    pub boot_id: Option<String>,
+}
+
+/// Effects of rebooting a host.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RebootPlan {
+    /// The host's name.
+    pub host: String,
+    /// Its id.
+    pub id: HostId,
+    /// Id of its current boot.
+    pub boot_id: String,
+    /// What happens to each running replica.
+    pub changes: Vec<Change>,
 }
 
 /// Response to a [`HostChange`].

@@ -17,8 +17,9 @@ use crate::version::Version;
 /// Find problems of all hosts
 ///
 /// Checks Docker, ports, the firewall, addresses, kernel settings and limits, disks and DNS on every
-/// host, as well as versions, connections, clocks, certificates and backups. Without an agent, it
-/// only checks this machine. Exit code 1 means that there is a problem.
+/// host, as well as versions, connections, clocks, certificates and backups. It also tries
+/// connections from containers, and to published ports. Without an agent, it only checks this machine.
+/// Exit code 1 means that there is a problem.
 #[derive(Debug, clap::Args)]
 pub(super) struct DoctorArgs {
     /// Folder for the agent's state
@@ -122,9 +123,10 @@ async fn check(
         return Ok(own);
     };
     let client = context.client();
-    let (hosts, peers, resolver, nodes, sites, backups) = tokio::join!(
+    // First, because the other checks keep the hosts busy, which would distort round-trip times.
+    let peers = client.peers().await;
+    let (hosts, resolver, nodes, sites, backups) = tokio::join!(
         client.check_hosts(),
-        client.peers(),
         client.resolver(),
         client.nodes(),
         client.web_addresses(),

@@ -1,5 +1,6 @@
 //! `muster node`.
 
+mod reboot;
 mod volumes;
 
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::{Context, args, node_rm, printer, provider, show};
 use crate::api::{HostChange, HostChanged, HostPlan};
 use crate::model::Availability;
 
-/// List, drain, label and remove hosts
+/// List, drain, label, reboot and remove hosts
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeArgs {
     #[command(subcommand)]
@@ -38,6 +39,7 @@ enum NodeCommand {
     /// Use them in `deploy.placement`: `node.labels.disk == ssd`. Replicas move if the host no
     /// longer meets their constraints.
     Label(LabelArgs),
+    Reboot(reboot::RebootArgs),
     Rm(node_rm::NodeRmArgs),
     Provider(provider::ProviderArgs),
 }
@@ -117,6 +119,7 @@ pub(super) async fn run(args: NodeArgs, context: &Context) -> Result<Outcome, Cl
             let change = HostChange { host: args.host, availability: None, labels };
             apply(change, (&args.how, false), &words, context).await
         }
+        NodeCommand::Reboot(args) => reboot::run(args, context).await,
         NodeCommand::Rm(args) => node_rm::run(args, context).await,
         NodeCommand::Provider(args) => provider::run(args, context).await,
     }

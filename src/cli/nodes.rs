@@ -87,6 +87,11 @@ fn row(node: &Node) -> Vec<String> {
     if node.availability == Availability::Drain {
         status += ", drain";
     }
+    if node.boot.shutting_down {
+        status += if node.liveness == Liveness::Dead { ", shut down" } else { ", shutting down" };
+    } else if node.boot.reboot_required {
+        status += ", reboot required";
+    }
     if node.liveness == Liveness::Alive && node.engine_version.is_empty() {
         status += ", no Docker";
     }

@@ -52,12 +52,15 @@ ExecStart={command}
 User=root
 Restart=always
 RestartSec=1
-# A stuck agent is started anew; containers are Docker's and go on.
-WatchdogSec=10
+# Restarts a stuck agent, but not one that is only slow. Containers keep running.
+WatchdogSec=60
 KillMode=process
 TimeoutStartSec=120
 TimeoutStopSec=15
 LimitNOFILE=65536
+# Busy containers must not starve it, or other hosts would consider this one dead.
+Nice=-10
+CPUWeight=1000
 OOMScoreAdjust=-500
 {state}LockPersonality=yes
 RestrictRealtime=yes

@@ -108,6 +108,19 @@ impl Firewall {
         Ok(ports.iter().copied().filter(|port| !allows(&rules, *port)).collect())
     }
 
+    /// Reports a firewall whose rules are not in the kernel, as after `systemctl restart nftables`.
+    pub(super) fn examine_loaded(self) -> Option<Finding> {
+        let (chain, command) = match self {
+            Self::Ufw => ("ufw-user-input", "ufw --force enable"),
+            Self::Firewalld => ("INPUT_direct", "firewall-cmd --reload"),
+        };
+        let is_loaded = run("iptables", &["-w", "5", "-S"]).ok()?.contains(chain)
+            || self == Self::Firewalld
+                && run("nft", &["list", "tables"]).ok()?.contains("firewalld");
+        let found = format!("`{self}` is enabled, but its rules are gone: all ports are open");
+        (!is_loaded).then(|| Finding::problem("firewall", found, format!("run `{command}`")))
+    }
+
     /// Checks whether it allows the ports.
     pub(super) fn examine(self, check: &str, ports: &[Port]) -> Vec<Finding> {
         let closed = match self.closed(ports) {

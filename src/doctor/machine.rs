@@ -10,11 +10,12 @@ use ipnet::Ipv4Net;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
+use super::docker_chains;
 use super::firewall::{self, Firewall, Port};
 use super::kernel::{self, Limit, setting};
 use crate::api::Finding;
-use crate::docker::EngineError;
 use crate::docker::api::{DockerApi, EngineReport};
+use crate::docker::{Engine, EngineError, EngineInfo};
 use crate::logic::room::Space;
 use crate::model::{Overlay, PortMode, Protocol, PublishedPort};
 use crate::network::{self, NetworkError};
@@ -59,11 +60,14 @@ pub enum Standing {
 /// Runs all checks of this machine.
 pub async fn examine(subject: &Subject) -> Vec<Finding> {
     let report = match DockerApi::connect(&subject.docker) {
-        Ok(engine) => engine.report().await,
+        Ok(engine) => tokio::try_join!(engine.report(), engine.info()),
         Err(error) => Err(error),
     };
+    let chains = if report.is_ok() { docker_chains::examine().await } else { None };
     let subject = subject.clone();
-    blocking(move || examine_with(&subject, &report)).await
+    let mut findings = blocking(move || examine_with(&subject, &report)).await;
+    findings.extend(chains);
+    findings
 }
 
 /// Changes the kernel settings of [fixable](Finding::fixable) findings. Returns the result of each change.
@@ -93,10 +97,16 @@ async fn blocking(work: impl FnOnce() -> Vec<Finding> + Send + 'static) -> Vec<F
     })
 }
 
-fn examine_with(subject: &Subject, report: &Result<EngineReport, EngineError>) -> Vec<Finding> {
+fn examine_with(
+    subject: &Subject,
+    report: &Result<(EngineReport, EngineInfo), EngineError>,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     match report {
-        Ok(report) => findings.extend(docker(report)),
+        Ok((report, info)) => match info.offers.unsupported {
+            Some(kind) => findings.push(Finding::problem("docker", kind.to_string(), kind.hint())),
+            None => findings.extend(docker(report)),
+        },
         Err(error) => findings.push(no_docker(error)),
     }
     findings.push(port(subject));
@@ -108,10 +118,12 @@ fn examine_with(subject: &Subject, report: &Result<EngineReport, EngineError>) -
     findings.extend(kernel::limits().iter().map(Limit::judge));
     findings.extend(examine_firewalls(subject));
     findings.push(state(&subject.data_dir));
-    let folders = report.iter().map(|report| ("images", PathBuf::from(&report.folder)));
-    for (what, folder) in folders.chain([("state", subject.data_dir.clone())]) {
-        findings.extend(room(what, &folder));
+    if let Ok((report, info)) = report {
+        findings.extend(room("images", &info.folder));
+        let volumes = Path::new(&report.folder);
+        findings.extend(room("volumes", volumes).filter(|_| volumes != info.folder));
     }
+    findings.extend(room("state", &subject.data_dir));
     findings
 }
 
@@ -121,8 +133,11 @@ fn examine_firewalls(subject: &Subject) -> Vec<Finding> {
     if enabled.is_empty() {
         return vec![Finding::ok("firewall", "neither `ufw` nor `firewalld` is enabled here")];
     }
-    let mut findings: Vec<_> =
-        enabled.iter().flat_map(|one| one.examine("firewall", &ports)).collect();
+    let examine = |one: &Firewall| match one.examine_loaded() {
+        Some(problem) => vec![problem],
+        None => one.examine("firewall", &ports),
+    };
+    let mut findings: Vec<_> = enabled.iter().flat_map(examine).collect();
     if enabled.contains(&Firewall::Firewalld) && subject.overlay == Overlay::Direct {
         findings.extend(firewall::examine_pool(subject.pool));
     }
@@ -144,12 +159,9 @@ pub(super) fn docker(report: &EngineReport) -> Vec<Finding> {
         vec![Finding::ok("docker", format!("Docker {version} answers, API {api_version}"))];
     findings.push(match live_restore {
         true => Finding::ok("live-restore", "containers keep running while Docker restarts"),
-        false => Finding::warning(
-            "live-restore",
-            "containers stop when Docker restarts, for example during an update",
-            "set `\"live-restore\": true` in /etc/docker/daemon.json and run `systemctl \
-             reload docker`",
-        ),
+        false => {
+            Finding::ok("live-restore", "off, Docker's default: containers restart with Docker")
+        }
     });
     let limits = warnings.iter().filter(|words| {
         let words = words.to_ascii_lowercase();

@@ -68,7 +68,7 @@ fn a_tunnel_is_told_with_what_it_carries_and_its_lack_is_a_problem() {
 }
 
 #[test]
-fn a_good_engine_is_ok_and_each_lack_is_a_warning() {
+fn docker_defaults_are_ok_and_missing_limits_are_a_warning() {
     let all = [("docker", Verdict::Ok), ("live-restore", Verdict::Ok), ("cgroups", Verdict::Ok)];
     assert_eq!(verdicts(&machine::docker(&engine())), all);
     let poor = EngineReport {
@@ -80,7 +80,7 @@ fn a_good_engine_is_ok_and_each_lack_is_a_warning() {
         ..engine()
     };
     let findings = machine::docker(&poor);
-    assert_eq!(findings[1].verdict, Verdict::Warning);
+    assert_eq!((findings[1].verdict, findings[2].verdict), (Verdict::Ok, Verdict::Warning));
     assert_eq!(findings[2].found, "WARNING: No memory limit support");
     assert!(findings.iter().all(|one| (one.verdict == Verdict::Ok) == one.remedy.is_none()));
 }

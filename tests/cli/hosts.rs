@@ -212,7 +212,7 @@ fn the_unit_for_systemd_is_printed_with_the_options_that_were_given() {
     let sandbox = Sandbox::new();
     let ended = sandbox.run("agent install --print --listen 0.0.0.0:7411");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
-    for line in ["Type=notify", "WatchdogSec=10", "Restart=always", "KillMode=process"] {
+    for line in ["Type=notify", "WatchdogSec=60", "Restart=always", "KillMode=process"] {
         assert!(ended.stdout.lines().any(|one| one == line), "{line}: {}", ended.stdout);
     }
     let command = ended.stdout.lines().find(|line| line.starts_with("ExecStart=")).unwrap();

@@ -29,7 +29,7 @@ const RENEWAL: u64 = 24 * 3600;
 /// Follows the settings until the host leaves its cluster.
 pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
     let (agent, own) = (agent.clone(), Arc::clone(cluster));
-    cluster.supervisor.spawn_until_stop("dashboard settings", async move {
+    cluster.supervisor.spawn_essential("dashboard settings", async move {
         let (mut server, mut logged) = (None, None);
         loop {
             let problem = reconcile(&agent, &own, &mut server).await.err().map(|e| e.to_string());

@@ -43,8 +43,9 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, data_dir:
         cluster.core.look(|core| read_all::<LogSink>(core.state(), StoredKind::Sink)).await
     {
         let changed: BTreeMap<String, Running>;
-        (running, changed) =
-            running.into_iter().partition(|(name, one)| sinks.get(name) == Some(&one.sink));
+        (running, changed) = running
+            .into_iter()
+            .partition(|(name, one)| sinks.get(name) == Some(&one.sink) && !one.task.is_finished());
         for (name, Running { stop, task, .. }) in changed {
             stop.cancel();
             // Its successor needs its cursors. The supervisor logs a panic.

@@ -34,6 +34,7 @@ pub fn nodes(core: &Core) -> Vec<Node> {
             agent_version: host.facts.agent_version.clone(),
             agent_commit: Some(host.facts.agent_commit.clone()).filter(|commit| !commit.is_empty()),
             labels: host.labels().clone(),
+            boot: host.facts.boot.clone(),
             this: *id == core.me(),
         })
         .collect();

@@ -5,9 +5,10 @@ use crate::api::{
     AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Difference, ForgetRun,
     HostChange, HostChanged, HostDetail, HostPlan, ImageKnown, InitRequest, JobView, JoinRequest,
     LeaveRequest, Left, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest,
-    OperatorToken, OperatorView, PeerReport, PlanPreview, ProviderChange, ProviderView, Removal,
-    RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView,
-    RunName, StartRun, Status, SubmitRequest, Submitted, Token, TokenRequest,
+    OperatorToken, OperatorView, PeerReport, PlanPreview, ProviderChange, ProviderView, RebootPlan,
+    RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal,
+    ResolverReport, RevisionView, RunName, StartRun, Status, SubmitRequest, Submitted, Token,
+    TokenRequest,
 };
 use crate::model::{AppName, SealedRevision};
 
@@ -196,6 +197,15 @@ impl Client {
     /// See [`Client::status`].
     pub async fn plan_host(&self, change: &HostChange) -> Result<HostPlan, ClientError> {
         self.post("/v1/nodes/plan", change, ASK).await
+    }
+
+    /// [`crate::api::Backend::reboot_host`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn reboot_host(&self, request: &RebootRequest) -> Result<RebootPlan, ClientError> {
+        self.post("/v1/nodes/reboot", request, WORK).await
     }
 
     /// [`crate::api::Backend::change_host`].

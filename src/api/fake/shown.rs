@@ -44,6 +44,7 @@ pub(super) fn node(index: usize) -> Node {
         state_disk_failing: false,
         state_problems: Vec::new(),
         ingress_problems: Vec::new(),
+        boot: <_>::default(),
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
         agent_commit: None,
         labels: BTreeMap::new(),

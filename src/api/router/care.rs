@@ -1,4 +1,4 @@
-//! Alerts, forwarded logs, and checks of all hosts.
+//! Alerts, forwarded logs, and checks and reboots of hosts.
 
 use axum::Extension;
 use axum::body::Body;
@@ -42,4 +42,8 @@ pub(super) async fn remove_sink(
 
 pub(super) async fn fix(State(s): Shared_, Extension(asker): Asker_) -> Response {
     json(s.backend.fix_hosts(&asker).await)
+}
+
+pub(super) async fn reboot(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+    with_body(body, async |request| s.backend.reboot_host(&asker, request).await).await
 }

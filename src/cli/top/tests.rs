@@ -56,6 +56,7 @@ fn node(name: &str, liveness: Liveness) -> Node {
         state_disk_failing: false,
         state_problems: Vec::new(),
         ingress_problems: Vec::new(),
+        boot: <_>::default(),
         agent_version: "0.1.0".to_owned(),
         agent_commit: None,
         labels: Default::default(),

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::Ipv4Net;
 
 use super::proxies::withheld;
+use super::shutdown;
 use super::sites::sites;
 use super::targets::{deployment_of, deployments_of, spec_of};
 use super::view::ClusterView;
@@ -220,7 +221,7 @@ pub(super) fn endpoints<'v>(
     affinity: Affinity,
 ) -> Vec<(&'v Assignment, Ipv4Addr)> {
     let ready = ready(view, app, service, network).filter(|(a, _)| view.reaches(&a.host));
-    let ready: Vec<_> = ready.collect();
+    let ready = shutdown::avoid(view, ready.collect());
     if !ready.is_empty() {
         return match affinity {
             Affinity::None => prefer_nearby(view, ready, |(assignment, _)| &assignment.host),

@@ -68,6 +68,7 @@ pub mod certificates;
 pub mod cleanup;
 pub mod recommender;
 pub mod shares;
+pub mod shutdown;
 pub mod spare_images;
 pub mod standby;
 pub mod usage;

@@ -146,7 +146,7 @@ fn reject_request(
     }
     // A replica with data on a drained host is replaced there, but no other replica starts there.
     let held = request.pinned.is_some() && request.current == Some(host);
-    if view.availability() == Availability::Drain && !held {
+    if !view.is_schedulable() && !held {
         return Some(Filter::Availability);
     }
     reject((request.deployment, service), host, view, load)

@@ -80,6 +80,17 @@ impl Group {
         copy.volumes.iter().eq(self.volumes.keys()).then_some(copy)
     }
 
+    /// Returns true if the cluster has the hosts for an automatic takeover from this one.
+    pub(super) fn can_fail_over(
+        &self,
+        view: &ClusterView<'_>,
+        revision: &Revision,
+        from: &HostId,
+    ) -> bool {
+        (MEMBERS_MIN..=MEMBERS_MAX).contains(&view.hosts.len())
+            && view.hosts.keys().any(|host| *host != from && self.fits(view, revision, host))
+    }
+
     /// Returns true if all services can run on a host.
     fn fits(&self, view: &ClusterView<'_>, revision: &Revision, host: &HostId) -> bool {
         let Some(found) = view.hosts.get(host).filter(|found| found.facts.standbys) else {

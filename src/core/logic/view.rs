@@ -1,55 +1,22 @@
 //! A host's view of the cluster at one point in time: the input for planning and names.
 
+mod host;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
+pub use self::host::HostView;
 use super::membership::Membership;
 use super::state::State;
 use super::zones::zones;
 use crate::model::{
-    AppName, Assignment, Availability, Fact, Generation, Health, HostFacts, HostId, HostWanted,
-    Liveness, Moment, Phase, Plan, RESOURCE_LABEL, RecordKey, ReplicaId, ReplicaStatus, RunRequest,
-    Scaling, ServiceName, Sizing, WallSeconds, declared_resource, normal_reference,
+    AppName, Assignment, Fact, Generation, Health, HostId, HostWanted, Liveness, Moment, Phase,
+    Plan, RecordKey, ReplicaId, ReplicaStatus, RunRequest, Scaling, ServiceName, Sizing,
+    WallSeconds, normal_reference,
 };
-
-/// A host as seen by others.
-#[derive(Debug, Clone, Copy)]
-pub struct HostView<'a> {
-    /// The properties that it reports.
-    pub facts: &'a HostFacts,
-    /// Its liveness.
-    pub liveness: Liveness,
-    /// Its desired state, if a user has set one.
-    pub wanted: Option<&'a HostWanted>,
-    /// Its zone, if it has a label for that or has measured its round trips.
-    pub zone: Option<&'a str>,
-}
-
-impl<'a> HostView<'a> {
-    /// Returns whether it accepts replicas.
-    pub fn availability(&self) -> Availability {
-        self.wanted.map_or(self.facts.availability, |wanted| wanted.availability)
-    }
-
-    /// Returns its generic resources by kind: those configured in its engine, overridden by its labels.
-    pub fn resources(&self) -> BTreeMap<&'a str, u64> {
-        let told = self.facts.inventory.resources.iter();
-        let mut all: BTreeMap<&str, u64> = told.map(|(kind, n)| (kind.as_str(), *n)).collect();
-        let labels = self.labels().range(RESOURCE_LABEL.to_owned()..);
-        let labels = labels.take_while(|(key, _)| key.starts_with(RESOURCE_LABEL));
-        // Invalid declarations are rejected when they are set. Treat others like ordinary labels.
-        all.extend(labels.filter_map(|(key, value)| declared_resource(key, value).ok()?));
-        all
-    }
-
-    /// Returns its labels.
-    pub fn labels(&self) -> &'a BTreeMap<String, String> {
-        self.wanted.and_then(|wanted| wanted.labels.as_ref()).unwrap_or(&self.facts.labels)
-    }
-}
 
 /// Since when each replica on each host has been continuously ready, as observed by this host, with the hash of its
 /// spec. A new spec, which a replica can get by a reload, resets the time.

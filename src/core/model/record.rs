@@ -301,6 +301,9 @@ pub struct HostFacts {
     /// Networks of removed apps that Docker refuses to delete, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stuck_networks: BTreeMap<String, AppName>,
+    /// The current boot of its machine.
+    #[serde(default, skip_serializing_if = "Boot::is_unknown")]
+    pub boot: Boot,
 }
 
 impl HostFacts {
@@ -342,7 +345,29 @@ impl HostFacts {
             images: BTreeSet::new(),
             blocks: Vec::new(),
             stuck_networks: BTreeMap::new(),
+            boot: Boot::default(),
         }
+    }
+}
+
+/// The current boot of a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Boot {
+    /// The kernel's boot id. `None` if the agent cannot reboot its machine: it is older, or systemd does not run it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// Whether installed updates need a reboot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reboot_required: bool,
+    /// Whether the machine is shutting down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shutting_down: bool,
+}
+
+impl Boot {
+    /// Returns true if the agent has reported nothing.
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::default()
     }
 }
 

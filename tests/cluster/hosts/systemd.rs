@@ -71,6 +71,8 @@ fn row_52_systemd_restarts_an_agent_that_ends_or_hangs() {
     let host = Host::boot();
     let cluster = &host.cluster;
     cluster.load("h1", &["busybox:1"]);
+    let drop_in = cluster.folder("units/muster.service.d").join("watchdog.conf");
+    std::fs::write(drop_in, "[Service]\nWatchdogSec=10\n").expect("the folder is ours");
     host.run(&[MUSTER, "agent", "install"]);
     cluster.muster("h1", &["init"]).success();
     let folder = cluster.compose("page", PAGE);

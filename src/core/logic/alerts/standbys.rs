@@ -1,4 +1,4 @@
-//! Finds volumes whose standby copies are too old or missing. Judges only by their age, whatever the cause.
+//! Finds volumes whose standby copies are too old or missing, or cannot take over.
 
 use std::cmp::Reverse;
 
@@ -26,14 +26,26 @@ pub struct Overdue {
 
 /// Returns the volumes of running apps whose copies are overdue.
 pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
-    let mut all = Vec::new();
-    for (app, plan) in view.plans.iter().filter(|(_, plan)| !plan.pins.is_empty()) {
-        let winner = view.state.winner(app).filter(|winner| winner.intent == Intent::Run);
-        let Some(revision) = winner else { continue };
-        let groups = groups(revision);
-        all.extend(groups.iter().filter_map(|group| of_group(view, (revision, plan), group, now)));
-    }
-    all
+    all_groups(view).filter_map(|(app, group)| of_group(view, app, &group, now)).collect()
+}
+
+/// Returns the volumes with `failover: auto` that would wait for their host all the same.
+pub fn without_failover(view: &ClusterView<'_>) -> Vec<String> {
+    let stuck = all_groups(view).filter(|((revision, plan), group)| {
+        let from = group.host(&plan.pins).filter(|_| group.rules.auto);
+        from.is_some_and(|from| !group.can_fail_over(view, revision, from))
+    });
+    stuck.map(|(_, group)| group.name().to_owned()).collect()
+}
+
+/// Returns the groups of volumes of all running apps.
+fn all_groups<'v>(
+    view: &'v ClusterView<'_>,
+) -> impl Iterator<Item = ((&'v SealedRevision, &'v Plan), Group)> {
+    let plans = view.plans.values().filter(|plan| !plan.pins.is_empty());
+    let apps = plans.filter_map(|plan| Some((view.state.winner(&plan.app)?, *plan)));
+    let running = apps.filter(|(revision, _)| revision.intent == Intent::Run);
+    running.flat_map(|app| groups(app.0).into_iter().map(move |group| (app, group)))
 }
 
 fn of_group(
@@ -80,7 +92,7 @@ fn since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSeconds {
 mod tests {
     use super::*;
     use crate::logic::testing::{Cluster, deployment, host, revision, volume};
-    use crate::model::{HostStandbys, Revision, StandbyCopy, StandbyRules};
+    use crate::model::{Availability, HostStandbys, Revision, StandbyCopy, StandbyRules};
 
     /// Returns a revision from this time whose volume is copied every five minutes.
     fn shop(sequence: u64, at: u64) -> Revision {
@@ -136,5 +148,20 @@ mod tests {
     #[test]
     fn a_copy_that_no_host_can_keep_is_overdue() {
         assert_eq!(found(&cluster(1), 1_601), [(String::new(), None)]);
+    }
+
+    #[test]
+    fn automatic_failover_needs_three_hosts_and_one_that_is_not_drained() {
+        for (n_hosts, n_drained, is_stuck) in [(3, 1, false), (3, 2, true), (2, 0, true)] {
+            let mut cluster = cluster(n_hosts);
+            assert!(cluster.look(without_failover).is_empty(), "failover is manual");
+            let mut auto = shop(2, 1_000);
+            auto.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().auto = true;
+            cluster.submit(auto);
+            for index in 1..=n_drained {
+                cluster.change(index, |facts| facts.availability = Availability::Drain);
+            }
+            assert_eq!(cluster.look(without_failover) == ["shop_data"], is_stuck);
+        }
     }
 }

@@ -73,6 +73,7 @@ fn hash_host(facts: &HostFacts, all: &mut DefaultHasher) {
     let Location { contact, anchor, unreachable: _ } = &facts.location;
     let is_strained = is_strained(facts.inventory.busy);
     (contact, anchor, &facts.name, facts.labels.get(ZONE_LABEL), is_strained, facts.ipv6).hash(all);
+    facts.boot.shutting_down.hash(all);
     for block in &facts.blocks {
         (&block.app, &block.network, block.subnet).hash(all);
     }

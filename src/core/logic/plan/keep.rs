@@ -6,6 +6,7 @@ use super::Planner;
 use super::gang::gang_of;
 use crate::logic::schedule::{self, Request};
 use crate::logic::shares::{has_stopped, single_writer};
+use crate::logic::shutdown;
 use crate::logic::targets::Target;
 use crate::model::{Assignment, Deployment, Liveness, Phase, Replicas, RestartPolicy, Waiting};
 
@@ -208,8 +209,8 @@ impl Planner<'_> {
         schedule::has_room_elsewhere(own_place(assignment, deployment), self.view, &self.load)
     }
 
-    /// Returns true if a replica cannot start because of a full disk or a port conflict on its host, and another host
-    /// is suitable.
+    /// Returns true if another host is suitable, and the replica's own has a full disk or a port conflict, or is
+    /// shutting down.
     fn is_better_off(&self, assignment: &Assignment, deployment: &Deployment) -> bool {
         let host = self.view.hosts.get(&assignment.host);
         let full = host.is_some_and(|host| host.facts.disk_full);
@@ -218,7 +219,10 @@ impl Planner<'_> {
             status.failures > 0 && !matches!(status.phase, Phase::Running | Phase::Completed)
         });
         let request = own_place(assignment, deployment);
-        (full && fails || lost) && schedule::has_room_elsewhere(request, self.view, &self.load)
+        let is_evicted = host.is_some_and(|host| host.facts.boot.shutting_down)
+            && shutdown::may_move(self.view, assignment, deployment);
+        (full && fails || lost || is_evicted)
+            && schedule::has_room_elsewhere(request, self.view, &self.load)
     }
 }
 

@@ -14,7 +14,7 @@ use super::Planner;
 use super::gang::gang_of;
 use crate::logic::schedule::{self, Ranking, Request};
 use crate::logic::targets::Target;
-use crate::model::{Assignment, Availability, HostId, Liveness, ReplicaId, Replicas, ServiceName};
+use crate::model::{Assignment, HostId, Liveness, ReplicaId, Replicas, ServiceName};
 
 /// How long everything of an app must be ready before a move, and again before the next one, as a new host may
 /// disappear again.
@@ -187,7 +187,7 @@ impl<'a> Planner<'a> {
     fn may_take_more(&self, host: &HostId) -> bool {
         self.view.hosts.get(host).is_some_and(|view| {
             view.liveness == Liveness::Alive
-                && view.availability() == Availability::Active
+                && view.is_schedulable()
                 && !view.facts.engine_version.is_empty()
                 && !view.facts.disk_full
                 && !schedule::is_strained(view)

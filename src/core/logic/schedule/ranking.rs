@@ -8,7 +8,7 @@ use super::load::{Carried, NOTHING, service_key};
 use super::{Load, Rejections, Request, attribute, is_strained, reject_carrying};
 use crate::logic::coordinator::weight;
 use crate::logic::view::{ClusterView, HostView};
-use crate::model::{Availability, Deployment, HostId, Liveness, ReplicaId};
+use crate::model::{Deployment, HostId, Liveness, ReplicaId};
 
 /// Score of a host within its group. Lower is better; fields are compared in this order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,8 +102,7 @@ fn rank(
     tie: u64,
     (carried, brake): (&Carried, bool),
 ) -> Option<Rank> {
-    let is_drained = view.availability() == Availability::Drain;
-    let is_rejected = is_drained
+    let is_rejected = !view.is_schedulable()
         || reject_carrying((deployment, service), host, view, (carried, brake)).is_some();
     (!is_rejected).then(|| Rank::new(service, tie, view, carried))
 }

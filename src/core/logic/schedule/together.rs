@@ -9,7 +9,7 @@ use super::ranking::Rank;
 use super::{Load, Rejections, reject, unsuited};
 use crate::logic::coordinator::weight;
 use crate::logic::view::{ClusterView, HostView};
-use crate::model::{Availability, Deployment, Filter, HostId, Liveness, ReplicaId};
+use crate::model::{Deployment, Filter, HostId, Liveness, ReplicaId};
 
 /// Maximum number of replicas per service to simulate. More would not change which host is best.
 const TRIED_MAX: u32 = 100;
@@ -70,7 +70,7 @@ fn rejected(
     }
     // A replica with data on a drained host is replaced there, but no other replica starts there.
     let held = bound.is_some() && running.contains_key(host);
-    if view.availability() == Availability::Drain && !held {
+    if !view.is_schedulable() && !held {
         return Some(Filter::Availability);
     }
     if let Some(filter) = parts.iter().find_map(|part| unsuited(part.deployment, host, view)) {

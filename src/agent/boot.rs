@@ -1,0 +1,56 @@
+//! Reads the boot state of this machine, and reboots it through systemd.
+
+use std::path::Path;
+use std::process::{Output, Stdio};
+use std::time::Duration;
+use std::{env, fs, io};
+
+use tokio::process::Command;
+
+use crate::model::Boot;
+
+/// Timeout of `systemctl`, well below the time that systemd gives the agent to stop.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Files by which package managers ask for a reboot: those of Debian and Ubuntu, and that of SUSE.
+const REBOOT_MARKERS: [&str; 2] = ["/run/reboot-required", "/run/reboot-needed"];
+
+/// Returns the boot state at the start of an agent.
+pub(super) fn current() -> Boot {
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+    let id = id.filter(|_| is_service()).map(|id| id.trim().to_owned());
+    Boot { id, reboot_required: is_reboot_required(), shutting_down: false }
+}
+
+/// An agent that was started by hand would not come back after a reboot.
+fn is_service() -> bool {
+    env::var_os("NOTIFY_SOCKET").is_some()
+}
+
+pub(super) fn is_reboot_required() -> bool {
+    REBOOT_MARKERS.iter().any(|marker| Path::new(marker).exists())
+}
+
+/// Returns true if systemd is stopping the whole machine, not just the agent.
+pub(super) async fn is_shutting_down() -> bool {
+    systemctl("is-system-running").await.is_ok_and(|output| output.stdout == b"stopping\n")
+}
+
+/// Starts a reboot.
+///
+/// # Errors
+///
+/// If systemd refuses or does not respond.
+pub(super) async fn reboot() -> io::Result<()> {
+    let output = systemctl("reboot").await?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
+    }
+}
+
+async fn systemctl(verb: &str) -> io::Result<Output> {
+    let mut command = Command::new("systemctl");
+    // It would report its exit status to the agent's socket.
+    command.arg(verb).env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
+    tokio::time::timeout(TIMEOUT, command.output()).await?
+}

@@ -1,0 +1,79 @@
+//! Requests to the observer.
+
+use tokio::sync::{mpsc, oneshot};
+
+/// Number of waiting requests. One observation answers all of them.
+const QUEUE: usize = 256;
+
+/// What to observe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum What {
+    /// Containers, networks and volumes.
+    Usual,
+    /// Also the list of images, which the daemon returns slowly.
+    Images,
+    /// Also the host itself, with the ports that other programs use.
+    Host,
+    /// Also the disk space, because something did not fit.
+    Room,
+    /// Also that the machine is shutting down.
+    Shutdown,
+}
+
+/// A request that waits for an observation.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) what: What,
+    pub(super) reply: oneshot::Sender<()>,
+}
+
+/// Requests observations of the engine.
+#[derive(Debug, Clone)]
+pub(in crate::agent) struct ObserverHandle {
+    requests: mpsc::Sender<Request>,
+}
+
+impl ObserverHandle {
+    /// Returns once the core has received the engine's current state, including images.
+    pub(in crate::agent) async fn refresh(&self) {
+        self.ask(What::Images).await;
+    }
+
+    /// Returns once the core has received the current containers, networks and volumes.
+    pub(in crate::agent) async fn look(&self) {
+        self.ask(What::Usual).await;
+    }
+
+    /// Returns once the core has received the current facts about this host.
+    pub(in crate::agent) async fn look_at_host(&self) {
+        self.ask(What::Host).await;
+    }
+
+    /// Like [`Self::refresh`], after the engine's disk ran out of space: the core learns that it is full.
+    pub(in crate::agent) async fn out_of_room(&self) {
+        self.ask(What::Room).await;
+    }
+
+    /// Returns once the core knows that this machine is shutting down.
+    pub(in crate::agent) async fn announce_shutdown(&self) {
+        self.ask(What::Shutdown).await;
+    }
+
+    async fn ask(&self, what: What) {
+        let (reply, done) = oneshot::channel();
+        if self.requests.send(Request { what, reply }).await.is_ok() {
+            // The observer only stops with the agent.
+            let _ = done.await;
+        }
+    }
+}
+
+/// Receives requests of an [`ObserverHandle`] before the observer's task is started.
+#[derive(Debug)]
+pub(in crate::agent) struct Requests(pub(super) mpsc::Receiver<Request>);
+
+/// Returns a handle and its receiver.
+pub(in crate::agent) fn channel() -> (ObserverHandle, Requests) {
+    let (requests, inbox) = mpsc::channel(QUEUE);
+    (ObserverHandle { requests }, Requests(inbox))
+}

@@ -1,0 +1,39 @@
+//! Delays the shutdown of this machine until other hosts have taken over. [`crate::logic::shutdown`] decides what moves.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::boot;
+use super::handle::Agent;
+use super::watchdog::{Manager, News};
+use crate::docker::Engine;
+use crate::logic::shutdown::is_drained;
+
+/// Maximum delay. The machine may be running on a battery, and Docker still has to stop the other containers.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(90);
+/// Time that the agent needs to stop afterwards.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Minimum delay, in which other hosts stop sending requests to the replicas that stay.
+const GRACE_PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns at once if only the agent is stopping.
+pub(super) async fn drain_if_shutting_down<E: Engine>(agent: &Agent<E>, manager: &Manager) {
+    let Ok(cluster) = agent.cluster() else { return };
+    if !boot::is_shutting_down().await {
+        return;
+    }
+    tracing::info!("the machine is shutting down; moving replicas to other hosts");
+    manager.tell(News::Extend(DRAIN_TIMEOUT + STOP_TIMEOUT));
+    let drain = async {
+        cluster.observer.announce_shutdown().await;
+        sleep(GRACE_PERIOD).await;
+        while cluster.core.look(|core| is_drained(&core.view())).await == Ok(false) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(DRAIN_TIMEOUT, drain).await.is_err() {
+        tracing::warn!("some replicas have not moved in time; they move once this host is down");
+    }
+}
