@@ -48,6 +48,7 @@ mod faults {
 
 mod hosts {
     mod backup;
+    mod debian;
     mod engine;
     mod machines;
     mod packages;

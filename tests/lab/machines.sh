@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
 # Boots Debian with its own systemd, Docker, SSH server, ufw and firewalld in namespaces, at native speed. The machines
-# share a bridge in a network namespace that has no way out. They use this machine's kernel, without AppArmor.
-# All of them mount the same folder at /mnt/nas.
+# share a bridge in a network namespace that has no way out. They use this machine's kernel, without AppArmor,
+# and mount the same folder at /mnt/nas. One of them can be a virtual machine instead.
 set -euo pipefail
 
 SELF=$(realpath "${BASH_SOURCE[0]}")
 LAB=$(realpath -m "$(dirname "$SELF")/../../.lab")
-readonly SELF LAB SUITE=trixie
-readonly IMAGE=$LAB/cache/machine-$SUITE STATE=$LAB/machines NAMESPACE=muster-machines
+readonly SELF LAB SUITE=trixie NAME=${MUSTER_MACHINES_NAME:-machines}
+readonly IMAGE=$LAB/cache/machine-$SUITE STATE=$LAB/$NAME NAMESPACE=muster-$NAME
 readonly LAPTOP=$STATE/laptop
 # The laptop is .1, and machine N is .1N.
 readonly NET=10.88.1
 readonly PACKAGES=(systemd-sysv systemd-resolved dbus procps iproute2 openssh-server docker.io docker-cli nftables
   iptables ufw firewalld ca-certificates curl)
+readonly VIRTUAL=${MUSTER_MACHINES_VIRTUAL:-} VIRTUAL_PACKAGES=(linux-image-cloud-amd64 udev kmod apparmor)
 # Units that would act on the real kernel or on devices.
 readonly MASKED=(systemd-binfmt.service proc-sys-fs-binfmt_misc.automount systemd-modules-load.service
   systemd-pstore.service console-getty.service getty-static.service getty@tty1.service systemd-journald-audit.socket
@@ -32,6 +33,9 @@ usage: machines.sh COMMAND
   kill N         cut the power of machine N
   boot N         boot machine N with its disk
   down           remove the machines and their disks
+environment:
+  MUSTER_MACHINES_NAME     name of the set of machines (machines)
+  MUSTER_MACHINES_VIRTUAL  number of a machine that QEMU emulates, with its own kernel, cgroup v2 and AppArmor
 USAGE
   exit 2
 }
@@ -42,7 +46,7 @@ fail() {
 }
 
 await() { # WHAT CONDITION…
-  local deadline=$((SECONDS + 120))
+  local deadline=$((SECONDS + (VIRTUAL ? 600 : 180)))
   until "${@:2}"; do
     ((SECONDS < deadline)) || fail "timed out: $1"
     sleep 0.5
@@ -52,7 +56,7 @@ await() { # WHAT CONDITION…
 # --- the image ----------------------------------------------------------------------------------
 
 # Runs in namespaces of its own, so that no mount or process outlives a failure.
-install_system() { # ROOT
+install_system() { # ROOT PACKAGE…
   local root=$1 mirror
   # shellcheck disable=SC2016 # apt expands this.
   mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sort -u | head -n 1)
@@ -63,7 +67,7 @@ install_system() { # ROOT
   cp /etc/hosts "$root/etc/hosts"
   chroot "$root" apt-get update
   DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 chroot "$root" apt-get install -y --no-install-recommends \
-    -o DPkg::Options::=--force-unsafe-io "${PACKAGES[@]}"
+    -o DPkg::Options::=--force-unsafe-io "${@:2}"
   chroot "$root" apt-get clean
   chroot "$root" systemctl enable systemd-networkd
   chroot "$root" systemctl disable firewalld apt-daily.timer apt-daily-upgrade.timer
@@ -73,13 +77,20 @@ install_system() { # ROOT
   : >"$root/etc/fstab"
 }
 
-cmd_image() {
-  if [[ -d $IMAGE ]]; then return; fi
+build_image() { # FOLDER PACKAGE…
+  if [[ -d $1 ]]; then return; fi
   mkdir -p "$LAB/cache"
-  rm -rf --one-file-system "$IMAGE.new"
-  unshare --mount --pid --fork --kill-child --propagation private -- bash "$SELF" __install "$IMAGE.new" \
-    >"$IMAGE.log" 2>&1 || fail "cannot build the image: $(tail -n 5 "$IMAGE.log")"
-  mv "$IMAGE.new" "$IMAGE"
+  rm -rf --one-file-system "$1.new"
+  unshare --mount --pid --fork --kill-child --propagation private -- bash "$SELF" __install "$1.new" "${@:2}" \
+    >"$1.log" 2>&1 || fail "cannot build the image: $(tail -n 5 "$1.log")"
+  mv "$1.new" "$1"
+}
+
+cmd_image() {
+  build_image "$IMAGE" "${PACKAGES[@]}"
+  if [[ -z $VIRTUAL ]]; then return; fi
+  command -v qemu-system-x86_64 >/dev/null || fail "a virtual machine needs the package qemu-system-x86"
+  build_image "$IMAGE-virtual" "${PACKAGES[@]}" "${VIRTUAL_PACKAGES[@]}"
 }
 
 # --- a machine ----------------------------------------------------------------------------------
@@ -111,6 +122,27 @@ run_machine() { # N
   rmdir "$cgroup"
 }
 
+# The same for the virtual machine.
+run_virtual() { # N
+  local n=$1 disk=$STATE/m$1 image=$IMAGE-virtual cgroup
+  cgroup=$(cgroup_of "$n")
+  if [[ ! -e $disk/raw ]]; then
+    unshare --mount sh -c 'mount -t overlay overlay -o "lowerdir=$1/upper:$2" "$1/root" &&
+      mkfs.ext4 -q -d "$1/root" "$1/raw" 8G' sh "$disk" "$image"
+    ip -n "$NAMESPACE" tuntap add "tap$n" mode tap
+    ip -n "$NAMESPACE" link set "tap$n" master lan up
+  fi
+  (
+    echo 0 >"$cgroup/cgroup.procs"
+    exec nsenter --net="/run/netns/$NAMESPACE" qemu-system-x86_64 -accel tcg -cpu Westmere -m 1024 -nodefaults \
+      -display none -serial stdio -kernel "$image/vmlinuz" -initrd "$image/initrd.img" \
+      -append 'root=/dev/vda rw console=ttyS0 quiet mitigations=off net.ifnames=0' \
+      -drive "file=$disk/raw,format=raw,if=virtio" -device virtio-rng-pci \
+      -netdev "tap,id=lan,ifname=tap$n,script=no,downscript=no" -device virtio-net-pci,netdev=lan
+  ) || true
+  rmdir "$cgroup"
+}
+
 # Mounts the machine's file systems, and becomes its systemd.
 init_machine() { # N
   local disk=$STATE/m$1 device
@@ -133,6 +165,8 @@ init_machine() { # N
   for device in null zero full random urandom tty net/tun; do cp -a "/dev/$device" "$root/dev/$device"; done
   mount -t devpts -o newinstance,ptmxmode=0666,gid=5 devpts "$root/dev/pts"
   ln -s pts/ptmx "$root/dev/ptmx"
+  cat /proc/sys/kernel/random/uuid >"$root/dev/boot_id"
+  mount --bind "$root/dev/boot_id" "$root/proc/sys/kernel/random/boot_id"
   cd "$root"
   pivot_root . .old
   umount -l /.old
@@ -173,7 +207,7 @@ cmd_kill() { # N
 }
 
 cmd_reboot() { # N
-  # The machines share the kernel's boot id, so a file in memory marks this boot.
+  # A file in memory marks this boot.
   cmd_ssh "$1" 'touch /run/rebooting && systemd-run --quiet --on-active=0.1 systemctl reboot'
   await "m$1 reboots" is_up "$1"
 }
@@ -188,7 +222,8 @@ create_laptop() {
   mkdir -p "$LAPTOP"/{.ssh,bin}
   ssh-keygen -q -t ed25519 -N '' -C laptop -f "$LAPTOP/.ssh/id_ed25519"
   printf '%s\n' "IdentityFile $LAPTOP/.ssh/id_ed25519" 'IdentitiesOnly yes' 'StrictHostKeyChecking no' \
-    'UserKnownHostsFile /dev/null' 'LogLevel ERROR' 'ConnectTimeout 5' 'ServerAliveInterval 5' >"$LAPTOP/.ssh/config"
+    'UserKnownHostsFile /dev/null' 'LogLevel ERROR' 'ConnectTimeout 20' 'ServerAliveInterval 15' \
+    >"$LAPTOP/.ssh/config"
   # `ssh` ignores HOME.
   printf '#!/bin/sh\nexec %s -F "%s" "$@"\n' "$(command -v ssh)" "$LAPTOP/.ssh/config" |
     install -m 755 /dev/stdin "$LAPTOP/bin/ssh"
@@ -225,8 +260,8 @@ cmd_down() {
 case ${1:-} in
   image | laptop | down) "cmd_$1" "${@:2}" ;;
   up | ssh | reboot | kill | boot) [[ ${2:-} == [1-9] ]] || usage; "cmd_$1" "${@:2}" ;;
-  __install) install_system "$2" ;;
-  __run) run_machine "$2" ;;
+  __install) install_system "${@:2}" ;;
+  __run) if [[ $2 == "$VIRTUAL" ]]; then run_virtual "$2"; else run_machine "$2"; fi ;;
   __init) init_machine "$2" ;;
   *) usage ;;
 esac

@@ -5,10 +5,11 @@ set -euo pipefail
 
 HERE=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 source "$HERE/../lab/lib.sh"
-readonly HERE FIREWALL=${1:?usage: run.sh ufw|firewalld PROGRAM}
-PROGRAM=$(realpath "${2:?usage: run.sh ufw|firewalld PROGRAM}")
+readonly HERE FIREWALL=${1:?usage: run.sh ufw|firewalld PROGRAM [PART…]}
+PROGRAM=$(realpath "${2:?usage: run.sh ufw|firewalld PROGRAM [PART…]}")
 readonly PROGRAM NET=10.88.1 MACHINES=(1 2 3)
 WORK=$(mktemp -d)
+export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
 
 machines() { "$LAB_SCRIPTS/machines.sh" "$@"; }
 on() { machines ssh "$@"; }
@@ -134,7 +135,7 @@ in_db() { muster exec -T db sh -c "$1"; }
 complaints() {
   { muster doctor --json || (($? == 1)); } | python3 -c '
 import json, sys
-lacking = ("cannot resolve names outside the cluster", "containers stop when Docker restarts", "limit support")
+lacking = ("cannot resolve names outside the cluster", "limit support")
 for finding in json.load(sys.stdin):
     if finding["verdict"] != "ok" and not any(text in finding["found"] for text in lacking):
         print(finding["found"])'
@@ -150,11 +151,52 @@ has_data() { prints '2775 one' in_db 'echo $(stat -c %a /data/shared) $(cat /dat
 
 has_copy_from() { mentions "standby copy from \`$1\`" muster volume ls; } # HOST
 
+boot_ids() {
+  local n
+  for n in "${MACHINES[@]}"; do on "$n" cat /proc/sys/kernel/random/boot_id; done
+}
+
+# Prints the number of the machine that runs a service.
+machine_of() { # SERVICE
+  local n
+  for n in "${MACHINES[@]}"; do
+    if [[ -n $(on "$n" docker ps -qf "label=muster.service=$1") ]]; then echo "$n" && return; fi
+  done
+  return 1
+}
+
+# Runs a command while sending requests through machine N, to a single replica and to a global service.
+loses_no_request() { # N COMMAND…
+  local command code=0 requests=0 failed=0
+  "${@:2}" &
+  command=$!
+  while kill -0 "$command" 2>/dev/null; do
+    get -m 2 --fail-early "http://$NET.1$1:"{8080,8081} >/dev/null || failed=$((failed + 1))
+    requests=$((requests + 1))
+    sleep 0.1
+  done
+  wait "$command" || code=$?
+  echo "$failed of $requests requests failed"
+  ((code == 0 && failed == 0 && requests > 0))
+}
+
+# Has `doctor` find a rule that only real traffic reveals.
+finds_rule() { # N HOOK MATCH TEXT
+  on "$1" "nft 'add table inet own; add chain inet own c { type filter hook $2 priority -200; $3 drop; }'" &&
+    mentions "$4" complaints && on "$1" nft delete table inet own
+}
+
+has_no_dead_host() { # SINCE
+  local events
+  events=$(muster events --since "$1") && echo "$events" && [[ $events != *"considered dead"* ]]
+}
+
 # --- the tour -----------------------------------------------------------------------------------
 
 set_up() {
   local n
-  [[ ! -e /run/netns/muster-machines ]] || fail "machines already exist; run \`tests/lab/machines.sh down\` first"
+  # A run that was killed leaves its machines.
+  machines down
   trap clean_up EXIT
   step "the machines boot" machines up "${#MACHINES[@]}"
   step "Docker's data moves to /home on m2" move_docker_data
@@ -163,10 +205,11 @@ set_up() {
   # Symbols are half of the program.
   strip -o "$WORK/muster" "$PROGRAM"
   step "host add" muster host add "${MACHINES[@]/#/root@$NET.1}"
+  step "no joining host was called dead" has_no_dead_host 1h
   step "dashboard enable" muster dashboard enable
   step "up" muster up
   check_site "after up" 1 2 3
-  step "doctor finds nothing" prints '' complaints
+  check "doctor finds nothing" prints '' complaints
 }
 
 try_firewall() {
@@ -200,10 +243,60 @@ try_data() {
   step "the folder is back" has_data
 }
 
-try_reboot() {
+try_doctor() {
+  step "doctor finds blocked DNS" finds_rule 2 input 'iifname "mst*" udp dport 53' 'cannot resolve names:'
+  step "doctor finds blocked containers" finds_rule 2 forward 'iifname "muster1"' 'cannot reach replicas on `m2`'
+  step "doctor finds a blocked published port" finds_rule 2 prerouting 'tcp dport 8080' 'port 8080 of `m2`'
+  step "doctor finds a blocked ingress" finds_rule 2 input 'tcp dport 443' 'port 443 of `m2`'
+  step "doctor finds that failover is blocked" finds_rule 2 input 'tcp dport 7400' 'does not answer on 7400/tcp'
+  step "m2 restarts nftables" on 2 systemctl restart nftables
+  step "doctor finds that the chains of Docker are gone" mentions 'chains are gone' complaints
+  # firewalld's table cannot be deleted by others.
+  if [[ $FIREWALL == ufw ]]; then
+    step "doctor finds that ufw is off" mentions 'its rules are gone' complaints
+    step "m2 enables it again" on 2 ufw --force enable
+  fi
+  step "m2 restarts Docker" on 2 systemctl restart docker
+  check "doctor finds nothing again" prints '' complaints
+}
+
+try_shutdown() {
   local n
-  for n in "${MACHINES[@]}"; do step "m$n reboots" machines reboot "$n"; done
+  n=$(machine_of web)
+  step "no request fails while m$n reboots" loses_no_request "$((n % 3 + 1))" machines reboot "$n"
+  check_site "after that reboot" 1 2 3
+}
+
+try_reboot() {
+  boot_ids >"$WORK/boots"
+  step "an update on m2 needs a reboot" on 2 touch /run/reboot-required
+  check "nodes shows it" mentions 'reboot required' muster nodes
+  step "node reboot --all" muster node reboot --all --yes
+  step "every machine has rebooted" prints 3 grep -cvFf "$WORK/boots" <(boot_ids)
   check_site "after rebooting all" 1 2 3
+}
+
+try_pressure() {
+  local agent began=$SECONDS
+  agent=$(on 2 systemctl show -P MainPID muster)
+  step "containers keep the CPUs of m2 busy" on 2 'docker run --rm busybox:1 sh -c \
+    "for n in \$(seq $((32 * $(nproc)))); do timeout 20 yes >/dev/null & done; wait"'
+  step "m2 was not called dead" has_no_dead_host "$((SECONDS - began))s"
+  step "the agent's code cannot be paged out" on 2 "grep -E '^VmLck:\s+[1-9]' /proc/$agent/status"
+  step "the agent stalls for 15 s" on 2 "kill -STOP $agent; sleep 15; kill -CONT $agent"
+  check_site "after the stall" 1 2 3
+  step "the watchdog has spared it" prints "$agent" on 2 systemctl show -P MainPID muster
+}
+
+# For a virtual m2, whose memory can be exhausted.
+try_memory() {
+  local began=$SECONDS
+  step "m2 has its own kernel, with AppArmor" mentions name=apparmor on 2 docker info -f '{{.SecurityOptions}}'
+  step "containers exhaust its memory three times" on 2 'for n in 1 2 3; do
+    docker run --rm busybox:1 sh -c "head -c 2000000000 /dev/zero | tail -c 2000000000 >/dev/null"; done
+    dmesg | grep "Out of memory"'
+  step "m2 was not called dead" has_no_dead_host "$((SECONDS - began))s"
+  check_site "after that" 1 2 3
 }
 
 try_failover() {
@@ -240,11 +333,7 @@ try_guards() {
   fi
 }
 
+parts=("${@:3}")
+((${#parts[@]} > 0)) || parts=(firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
-try_firewall
-try_unit
-try_data
-try_reboot
-try_failover
-try_removal
-try_guards
+for part in "${parts[@]}"; do "try_$part"; done

@@ -11,7 +11,8 @@ services:
     x-ingress: site.lan
   client:
     <<: *busybox
-    command: sleep 1d
+    command: [sh, -c, "echo client >/tmp/index.html && exec httpd -f -h /tmp"]
+    ports: ["8081:80"]
     deploy: { mode: global }
   # Publishes port 53 like Pi-hole.
   dns:

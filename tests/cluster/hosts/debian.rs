@@ -1,0 +1,16 @@
+//! A short pass of `make test-machines`: Debian with systemd and `ufw`, set up only by `muster host add`.
+
+use std::process::Command;
+
+use crate::support::{MUSTER, repository_file, skip};
+
+#[test]
+fn the_main_features_work_behind_ufw_and_after_a_reboot() {
+    let system = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
+    if !system.lines().any(|line| line == "ID=debian") {
+        return skip("the machines are built from this system's Debian mirror");
+    }
+    let mut tour = Command::new(repository_file("tests/machines/run.sh"));
+    let status = tour.args(["ufw", MUSTER, "unit", "data", "reboot"]).status();
+    assert!(status.expect("there is a shell").success(), "see the output for the step");
+}
