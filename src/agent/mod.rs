@@ -204,9 +204,6 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Signals)?;
     let manager = Manager::from_environment().map_err(StartError::Manager)?.map(Arc::new);
-    if manager.is_some() {
-        watchdog::keep_code_in_memory();
-    }
     let mut panics = Panics::default();
     loop {
         // Both branches are cancel-safe.

@@ -9,8 +9,6 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-use rustix::mm::{MlockAllFlags, mlockall};
-
 /// Number of messages within the watchdog timeout.
 const PINGS: u32 = 3;
 
@@ -35,14 +33,6 @@ impl News {
             Self::Stopping => "STOPPING=1".to_owned(),
             Self::Extend(time) => format!("EXTEND_TIMEOUT_USEC={}", time.as_micros()),
         }
-    }
-}
-
-/// Locks the pages of the program once they are used. A host that is short of memory would otherwise keep evicting
-/// them, and the agent would miss probes while it waits for the disk.
-pub(super) fn keep_code_in_memory() {
-    if let Err(error) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::ONFAULT) {
-        tracing::debug!(%error, "cannot lock the program in memory");
     }
 }
 

@@ -59,8 +59,10 @@ TimeoutStartSec=120
 TimeoutStopSec=15
 LimitNOFILE=65536
 # Busy containers must not starve it, or other hosts would consider this one dead.
+# Within system.slice, it would compete with each of them, and MemoryLow would have no effect.
+Slice=-.slice
+MemoryLow=192M
 Nice=-10
-CPUWeight=1000
 OOMScoreAdjust=-500
 {state}LockPersonality=yes
 RestrictRealtime=yes

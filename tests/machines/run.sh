@@ -282,7 +282,6 @@ try_pressure() {
   step "containers keep the CPUs of m2 busy" on 2 'docker run --rm busybox:1 sh -c \
     "for n in \$(seq $((32 * $(nproc)))); do timeout 20 yes >/dev/null & done; wait"'
   step "m2 was not called dead" has_no_dead_host "$((SECONDS - began))s"
-  step "the agent's code cannot be paged out" on 2 "grep -E '^VmLck:\s+[1-9]' /proc/$agent/status"
   step "the agent stalls for 15 s" on 2 "kill -STOP $agent; sleep 15; kill -CONT $agent"
   check_site "after the stall" 1 2 3
   step "the watchdog has spared it" prints "$agent" on 2 systemctl show -P MainPID muster
