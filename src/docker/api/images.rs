@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bollard::errors::Error::JsonDataError;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::{
     CreateImageOptions, ImportImageOptions, ListImagesOptions, TagImageOptions,
@@ -49,7 +50,13 @@ pub(super) async fn find(
         let name = &known;
         let answer = link
             .call(&format!("inspect image `{reference}`"), ASK_LIMIT, |docker| async move {
-                docker.inspect_image(name).await
+                match docker.inspect_image(name).await {
+                    // Docker 28 sends an empty `RootFS` for an incomplete image, which bollard rejects.
+                    Err(JsonDataError { message, .. }) if message.contains("field `Type`") => {
+                        Ok(ImageInspect::default())
+                    }
+                    answer => answer,
+                }
             })
             .await;
         if let Some(image) = absent_is_none(answer)?
