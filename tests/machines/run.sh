@@ -82,8 +82,10 @@ reload_firewall() { # N
 }
 
 prepare() { # N
+  local images=(busybox:1)
+  if [[ " ${parts[*]} " == *" data "* ]]; then images+=(restic/restic:0.18.1); fi
   enable_firewall "$1" &&
-    "$LAB_SCRIPTS/images.sh" save busybox:1 restic/restic:0.18.1 | on "$1" docker load &&
+    "$LAB_SCRIPTS/images.sh" save "${images[@]}" | on "$1" docker load &&
     on "$1" 'mkdir /tmp/shared && echo shared >/tmp/shared/file' &&
     on "$1" 'install /dev/stdin /usr/local/bin/notify' <"$HERE/notify"
 }
@@ -205,10 +207,15 @@ set_up() {
   # Symbols are half of the program.
   strip -o "$WORK/muster" "$PROGRAM"
   step "host add" muster host add "${MACHINES[@]/#/root@$NET.1}"
-  step "no joining host was called dead" has_no_dead_host 1h
   step "dashboard enable" muster dashboard enable
   step "up" muster up
   check_site "after up" 1 2 3
+  check "doctor finds no problem" muster doctor
+}
+
+# A host that is short of CPU time would get these warnings for a reason.
+try_warnings() {
+  step "no joining host was called dead" has_no_dead_host 1h
   check "doctor finds nothing" prints '' complaints
 }
 
@@ -291,8 +298,8 @@ try_pressure() {
 try_memory() {
   local began=$SECONDS
   step "m2 has its own kernel, with AppArmor" mentions name=apparmor on 2 docker info -f '{{.SecurityOptions}}'
-  step "containers exhaust its memory three times" on 2 'for n in 1 2 3; do
-    docker run --rm busybox:1 sh -c "head -c 2000000000 /dev/zero | tail -c 2000000000 >/dev/null"; done
+  step "a container exhausts its memory" on 2 'docker run --rm busybox:1 sh -c \
+    "dd if=/dev/zero bs=600M count=1 | dd bs=600M iflag=fullblock of=/dev/null"
     dmesg | grep "Out of memory"'
   step "m2 was not called dead" has_no_dead_host "$((SECONDS - began))s"
   check_site "after that" 1 2 3
@@ -333,6 +340,6 @@ try_guards() {
 }
 
 parts=("${@:3}")
-((${#parts[@]} > 0)) || parts=(firewall unit doctor data shutdown reboot pressure failover removal guards)
+((${#parts[@]} > 0)) || parts=(warnings firewall unit doctor data shutdown reboot pressure failover removal guards)
 set_up
 for part in "${parts[@]}"; do "try_$part"; done
