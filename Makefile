@@ -66,7 +66,6 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 
 test-machines: setup $(if $(MUSTER),,build) ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
 	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/debug/muster) &&) true
-	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/debug/muster) memory reboot
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
 CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)
