@@ -341,7 +341,7 @@ pub struct EngineInfo {
     pub cpu_millis: u64,
     /// Bytes of memory.
     pub memory: u64,
-    /// The folder with images and the files of containers; empty if unknown.
+    /// Docker's data folder, which holds the volumes; empty if unknown.
     pub folder: PathBuf,
     /// Optional features.
     pub offers: Offers,
@@ -362,6 +362,8 @@ pub struct Offers {
     pub labels: BTreeMap<String, String>,
     /// The kernel cannot limit the number of processes.
     pub no_pids_limit: bool,
+    /// containerd's data folder, if images are stored there. It may be on another disk than the volumes.
+    pub containerd_folder: Option<PathBuf>,
     /// Why muster cannot use this engine at all.
     pub unsupported: Option<Unsupported>,
 }

@@ -118,10 +118,10 @@ fn examine_with(
     findings.extend(kernel::limits().iter().map(Limit::judge));
     findings.extend(examine_firewalls(subject));
     findings.push(state(&subject.data_dir));
-    if let Ok((report, info)) = report {
-        findings.extend(room("images", &info.folder));
-        let volumes = Path::new(&report.folder);
-        findings.extend(room("volumes", volumes).filter(|_| volumes != info.folder));
+    if let Ok((_, EngineInfo { folder, offers, .. })) = report {
+        let separate = offers.containerd_folder.as_ref();
+        findings.extend(room("images", separate.unwrap_or(folder)));
+        findings.extend(separate.and_then(|_| room("volumes", folder)));
     }
     findings.extend(room("state", &subject.data_dir));
     findings

@@ -109,7 +109,8 @@ async fn clean_up<E: Engine>(
     keep: Duration,
 ) -> Result<(), EngineError> {
     let images = engine.local_images(false).await?;
-    let folder = engine.info().await?.folder;
+    let info = engine.info().await?;
+    let folder = info.offers.containerd_folder.unwrap_or(info.folder);
     let space = tokio::task::spawn_blocking(move || space_of(&folder)).await.ok().flatten();
     // Fails if the agent is stopping.
     let Ok(needed) = core.look(|core| needed(core.state())).await else { return Ok(()) };

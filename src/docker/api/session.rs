@@ -203,7 +203,7 @@ pub(super) fn uses_containerd_store(info: &SystemInfo) -> bool {
 pub(super) async fn info(link: &Link) -> Result<EngineInfo, EngineError> {
     let info = system_info(link).await?;
     let session = link.session().await?;
-    let (offers, folder) = (offers(&info), image_folder(&info));
+    let offers = offers(&info);
     Ok(EngineInfo {
         // Use the version in the response, as the session may have survived an upgrade of the daemon.
         version: info.server_version.unwrap_or_else(|| session.engine.clone()),
@@ -212,14 +212,13 @@ pub(super) async fn info(link: &Link) -> Result<EngineInfo, EngineError> {
         cpu_millis: u64::try_from(info.ncpu.unwrap_or_default()).unwrap_or_default() * 1000,
         memory: u64::try_from(info.mem_total.unwrap_or_default()).unwrap_or_default(),
         offers,
-        folder,
+        folder: info.docker_root_dir.unwrap_or_default().into(),
     })
 }
 
-fn image_folder(info: &SystemInfo) -> PathBuf {
-    let containerd = info.containerd.as_ref().filter(|_| uses_containerd_store(info));
-    let own = containerd.and_then(|containerd| containerd_root(containerd.address.as_ref()?));
-    own.unwrap_or_else(|| info.docker_root_dir.clone().unwrap_or_default().into())
+fn containerd_folder(info: &SystemInfo) -> Option<PathBuf> {
+    let containerd = info.containerd.as_ref().filter(|_| uses_containerd_store(info))?;
+    containerd_root(containerd.address.as_ref()?)
 }
 
 fn offers(info: &SystemInfo) -> Offers {
@@ -249,6 +248,7 @@ fn offers(info: &SystemInfo) -> Offers {
             .collect(),
         // If the engine does not report support, assume that it works.
         no_pids_limit: info.pids_limit == Some(false),
+        containerd_folder: containerd_folder(info),
         unsupported: Unsupported::detect(
             info.docker_root_dir.as_deref().unwrap_or_default(),
             &info.security_options.as_deref().unwrap_or_default().join(" "),
