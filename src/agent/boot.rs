@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{fs, io};
 
 use tokio::process::Command;
 
+use super::watchdog::notify_socket;
 use crate::model::Boot;
 
 /// Timeout of `systemctl`, well below the time that systemd gives the agent to stop.
@@ -17,13 +18,9 @@ const REBOOT_MARKERS: [&str; 2] = ["/run/reboot-required", "/run/reboot-needed"]
 /// Returns the boot state at the start of an agent.
 pub(super) fn current() -> Boot {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
-    let id = id.filter(|_| is_service()).map(|id| id.trim().to_owned());
+    // An agent that was started by hand would not come back after a reboot.
+    let id = id.filter(|_| notify_socket().is_some()).map(|id| id.trim().to_owned());
     Boot { id, reboot_required: is_reboot_required(), shutting_down: false }
-}
-
-/// An agent that was started by hand would not come back after a reboot.
-fn is_service() -> bool {
-    env::var_os("NOTIFY_SOCKET").is_some()
 }
 
 pub(super) fn is_reboot_required() -> bool {

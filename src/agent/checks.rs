@@ -135,10 +135,11 @@ fn judge_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
             false => Finding::problem("tasks", found("is waiting for its restart"), remedy),
         }
     };
-    match Vec::from_iter(failed.map(finding)) {
-        none if none.is_empty() => vec![Finding::ok("tasks", "all background tasks are running")],
-        findings => findings,
+    let mut findings: Vec<Finding> = failed.map(finding).collect();
+    if findings.is_empty() {
+        findings.push(Finding::ok("tasks", "all background tasks are running"));
     }
+    findings
 }
 
 fn unprotected(overdue: &Overdue) -> Finding {

@@ -3,6 +3,7 @@
 //! restarts the agent. Containers keep running.
 
 use std::env;
+use std::ffi::OsString;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -36,6 +37,11 @@ impl News {
     }
 }
 
+/// Returns the service manager's socket, if a service manager started this process.
+pub(super) fn notify_socket() -> Option<OsString> {
+    env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
+}
+
 /// Connection to the service manager.
 #[derive(Debug)]
 pub(super) struct Manager {
@@ -52,7 +58,7 @@ impl Manager {
     ///
     /// If the environment variables are invalid. Without messages, the service manager would kill the agent.
     pub(super) fn from_environment() -> io::Result<Option<Self>> {
-        let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
+        let Some(name) = notify_socket() else {
             return Ok(None);
         };
         let variable = |name| env::var(name).ok()?.parse::<u64>().ok();

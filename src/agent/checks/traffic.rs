@@ -33,11 +33,11 @@ pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
         Ok(targets) => targets,
         Err(error) => return vec![unchecked(&error.message)],
     };
-    let containers = Containers(processes::of_containers().await);
     let from_containers = async {
         if sources.is_empty() {
             return Vec::new();
         }
+        let containers = Containers(processes::of_containers().await);
         if sources.iter().all(|source| containers.open(source, TcpSocket::new_v4).is_err()) {
             return vec![unchecked("the agent cannot enter the network of its containers")];
         }
