@@ -1,4 +1,4 @@
-//! Reads the boot state of this machine, and reboots it through systemd.
+//! Reads this machine's boot state and triggers reboots via systemd.
 
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -8,19 +8,19 @@ use std::{fs, io};
 use tokio::process::Command;
 
 use super::watchdog::notify_socket;
-use crate::model::Boot;
+use crate::model::BootState;
 
 /// Timeout of `systemctl`, well below the time that systemd gives the agent to stop.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Files by which package managers ask for a reboot: those of Debian and Ubuntu, and that of SUSE.
+/// Marker files for a pending reboot (Debian and Ubuntu; SUSE).
 const REBOOT_MARKERS: [&str; 2] = ["/run/reboot-required", "/run/reboot-needed"];
 
 /// Returns the boot state at the start of an agent.
-pub(super) fn current() -> Boot {
+pub(super) fn current() -> BootState {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
     // An agent that was started by hand would not come back after a reboot.
     let id = id.filter(|_| notify_socket().is_some()).map(|id| id.trim().to_owned());
-    Boot { id, reboot_required: is_reboot_required(), shutting_down: false }
+    BootState { id, reboot_required: is_reboot_required(), shutting_down: false }
 }
 
 pub(super) fn is_reboot_required() -> bool {

@@ -132,12 +132,12 @@ fn judge_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
         let remedy = "report a bug with the agent's log, from `journalctl -u muster`";
         match is_running {
             true => Finding::warning("tasks", found("was restarted"), remedy),
-            false => Finding::problem("tasks", found("is waiting for its restart"), remedy),
+            false => Finding::problem("tasks", found("is waiting to restart"), remedy),
         }
     };
     let mut findings: Vec<Finding> = failed.map(finding).collect();
     if findings.is_empty() {
-        findings.push(Finding::ok("tasks", "all background tasks are running"));
+        findings.push(Finding::ok("tasks", "all supervised tasks are running"));
     }
     findings
 }

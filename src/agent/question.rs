@@ -27,8 +27,8 @@ pub(super) async fn report(address: Ipv4Addr) -> ResolverReport {
     ResolverReport { address, cluster, outside }
 }
 
-/// Resolves a cluster name through a socket of a container.
-pub(super) async fn from_socket(socket: Opened, resolver: Ipv4Addr) -> NameReport {
+/// Resolves a cluster name using a socket opened in a container's network namespace.
+pub(super) async fn resolve_with(socket: Opened, resolver: Ipv4Addr) -> NameReport {
     look_up_with(socket, (resolver, PORT), VERSION, RecordType::TXT).await
 }
 

@@ -40,7 +40,7 @@ impl<E: Engine> Agent<E> {
 }
 
 impl<E> Cluster<E> {
-    /// Reboots this machine if it is still in the given boot.
+    /// Reboots this machine if its boot id matches.
     pub(super) async fn reboot(&self, boot_id: &str) -> Result<(), ApiError> {
         let name = &self.settings.name;
         if boot::current().id.as_deref() != Some(boot_id) {

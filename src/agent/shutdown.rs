@@ -1,4 +1,4 @@
-//! Delays the shutdown of this machine until other hosts have taken over. [`crate::logic::shutdown`] decides what moves.
+//! Drains this host before the machine shuts down. [`crate::logic::shutdown`] decides what moves.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::logic::shutdown::is_drained;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time that the agent needs to stop afterwards.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Minimum delay, in which other hosts stop sending requests to the replicas that stay.
+/// Time for other hosts to stop routing to the remaining replicas.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -357,7 +357,7 @@ pub trait Backend:
     /// Drains or labels a host, and stores the change durably on min(2, live) hosts. The host may be offline.
     async fn change_host(&self, asker: &Asker, change: HostChange)
     -> Result<HostChanged, ApiError>;
-    /// Starts to reboot a host, or returns what that would do.
+    /// Triggers a reboot, or only returns the plan for a dry run.
     async fn reboot_host(&self, _: &Asker, _: RebootRequest) -> Result<RebootPlan, ApiError> {
         Err(ApiError::user("this agent cannot reboot hosts"))
     }

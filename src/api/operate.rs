@@ -63,8 +63,8 @@ pub struct Stays {
 pub struct RebootRequest {
     /// The host's name or id.
     pub host: String,
-    /// The boot to end, from [`RebootPlan::boot_id`], so that a repeated request cannot reboot the host twice. Without
-    /// it, the request only returns the plan.
+    /// Expected boot id, from [`RebootPlan::boot_id`]. Prevents a retry from rebooting the host twice. Omit it for a
+    /// dry run.
     #[serde(default)]
     pub boot_id: Option<String>,
 }

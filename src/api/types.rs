@@ -7,8 +7,8 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
-    AppName, Availability, Boot, Capacity, Health, Held, HostId, Intent, Liveness, NetworkName,
-    Overlay, Past, Phase, PublishedPort, ReplicaId, RevisionId, ServiceName,
+    AppName, Availability, BootState, Capacity, Health, Held, HostId, Intent, Liveness,
+    NetworkName, Overlay, Past, Phase, PublishedPort, ReplicaId, RevisionId, ServiceName,
 };
 use crate::version::Version;
 
@@ -197,9 +197,9 @@ pub struct Node {
     pub agent_commit: Option<String>,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// The current boot of its machine.
-    #[serde(default, skip_serializing_if = "Boot::is_unknown")]
-    pub boot: Boot,
+    /// Its boot state.
+    #[serde(default, skip_serializing_if = "BootState::is_unknown")]
+    pub boot: BootState,
     /// Whether this is the host that responds.
     pub this: bool,
 }

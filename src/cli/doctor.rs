@@ -123,7 +123,7 @@ async fn check(
         return Ok(own);
     };
     let client = context.client();
-    // First, because the other checks keep the hosts busy, which would distort round-trip times.
+    // Measure latency first: load from the other checks would skew it.
     let peers = client.peers().await;
     let (hosts, resolver, nodes, sites, backups) = tokio::join!(
         client.check_hosts(),

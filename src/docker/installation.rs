@@ -1,10 +1,51 @@
-//! Describes how Docker is installed: whether muster can use it, and where it keeps images.
+//! Describes how Docker is installed: its features, its data folders, and whether muster can use it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// Default configuration and data folder of the system's containerd.
 const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
 const CONTAINERD_ROOT: &str = "/var/lib/containerd";
+
+/// Properties of an engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineInfo {
+    /// Version such as `20.10.24`.
+    pub version: String,
+    /// The API version in use, such as `1.41`.
+    pub api_version: String,
+    /// Platform such as `linux/amd64`.
+    pub platform: String,
+    /// Thousandths of a CPU.
+    pub cpu_millis: u64,
+    /// Bytes of memory.
+    pub memory: u64,
+    /// Docker's data folder, which holds the volumes; empty if unknown.
+    pub folder: PathBuf,
+    /// Optional features.
+    pub offers: Offers,
+}
+
+/// Optional features of an engine.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Offers {
+    /// OCI runtimes by name.
+    pub runtimes: BTreeSet<String>,
+    /// Folders with files of the Container Device Interface (CDI); empty if the engine does not support it.
+    pub cdi_folders: Vec<PathBuf>,
+    /// CDI devices found by the engine, if it reports them (API 1.50).
+    pub cdi_devices: BTreeSet<String>,
+    /// Generic resources configured for the host, by kind (`node-generic-resources`).
+    pub resources: BTreeMap<String, u64>,
+    /// Labels of the engine.
+    pub labels: BTreeMap<String, String>,
+    /// The kernel cannot limit the number of processes.
+    pub no_pids_limit: bool,
+    /// containerd's data folder, if images are stored there. It may be on another disk than the volumes.
+    pub containerd_folder: Option<PathBuf>,
+    /// Why muster cannot use this engine at all.
+    pub unsupported: Option<Unsupported>,
+}
 
 /// An installation of Docker that cannot be a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

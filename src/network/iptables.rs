@@ -121,7 +121,7 @@ async fn check_docker() -> Result<(), NetworkError> {
     }
 }
 
-/// Returns true if the firewall has the chains of either of Docker's backends.
+/// Returns true if Docker's firewall chains exist, in iptables or nftables.
 ///
 /// # Errors
 /// If the rules cannot be listed.

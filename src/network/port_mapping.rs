@@ -12,7 +12,7 @@ use igd_next::{AddAnyPortError, AddPortError, PortMappingProtocol, SearchOptions
 /// Requested lifetime in seconds. The router removes the mapping by itself after the agent has stopped.
 const LIFETIME: u32 = 1200;
 /// Lifetime of a UPnP mapping that never expires.
-const PERMANENT: u32 = 0;
+const PERMANENT_LEASE: u32 = 0;
 /// Number of ports to try for it. Other hosts behind the same router may have the first ones.
 const PERMANENT_PORTS: usize = 64;
 /// Timeout for the first response of the router, which is on the local network.
@@ -117,8 +117,8 @@ async fn lease(gateway: Box<Gateway<Tokio>>, local: SocketAddr) -> Result<Lease,
     }
     // With a random port, each start of the agent would leave another mapping behind.
     for port in (local.port()..=u16::MAX).take(PERMANENT_PORTS) {
-        match gateway.add_port(udp, port, local, PERMANENT, DESCRIPTION).await {
-            Ok(()) => return Ok(Lease::Upnp { gateway, local, port, lifetime: PERMANENT }),
+        match gateway.add_port(udp, port, local, PERMANENT_LEASE, DESCRIPTION).await {
+            Ok(()) => return Ok(Lease::Upnp { gateway, local, port, lifetime: PERMANENT_LEASE }),
             Err(AddPortError::PortInUse) => {}
             Err(error) => return Err(error.into()),
         }

@@ -107,10 +107,10 @@ impl Supervisor {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.keep_erased_running(name, Box::new(move || Box::pin(start())));
+        self.keep_running_boxed(name, Box::new(move || Box::pin(start())));
     }
 
-    fn keep_erased_running(
+    fn keep_running_boxed(
         &self,
         name: &'static str,
         mut start: Box<dyn FnMut() -> Task<()> + Send>,

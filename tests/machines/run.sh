@@ -182,7 +182,7 @@ loses_no_request() { # N COMMAND…
   ((code == 0 && failed == 0 && requests > 0))
 }
 
-# Has `doctor` find a rule that only real traffic reveals.
+# Adds a drop rule and checks that `doctor` reports it.
 finds_rule() { # N HOOK MATCH TEXT
   on "$1" "nft 'add table inet own; add chain inet own c { type filter hook $2 priority -200; $3 drop; }'" &&
     mentions "$4" complaints && on "$1" nft delete table inet own
@@ -257,7 +257,7 @@ try_doctor() {
   step "doctor finds a blocked ingress" finds_rule 2 input 'tcp dport 443' 'port 443 of `m2`'
   step "doctor finds that failover is blocked" finds_rule 2 input 'tcp dport 7400' 'does not answer on 7400/tcp'
   step "m2 restarts nftables" on 2 systemctl restart nftables
-  step "doctor finds that the chains of Docker are gone" mentions 'chains are gone' complaints
+  step "doctor finds that Docker's chains are gone" mentions 'chains are gone' complaints
   # firewalld's table cannot be deleted by others.
   if [[ $FIREWALL == ufw ]]; then
     step "doctor finds that ufw is off" mentions 'its rules are gone' complaints
@@ -291,7 +291,7 @@ try_pressure() {
   step "m2 was not called dead" has_no_dead_host "$((SECONDS - began))s"
   step "the agent stalls for 15 s" on 2 "kill -STOP $agent; sleep 15; kill -CONT $agent"
   check_site "after the stall" 1 2 3
-  step "the watchdog has spared it" prints "$agent" on 2 systemctl show -P MainPID muster
+  step "the watchdog did not restart it" prints "$agent" on 2 systemctl show -P MainPID muster
 }
 
 # For a virtual m2, whose memory can be exhausted.

@@ -87,7 +87,7 @@ impl Sending {
             return Ok(());
         };
         let looping = self.crashes.observe(now.moment, &restarted);
-        // Of two alerts for the same service, the later one is sent.
+        // The last alert for a service wins, so crash loops go first.
         let mut found =
             Vec::from_iter(looping.into_iter().map(problems::of_crash_loop).chain(current));
         found.extend(problems::of_certificates(&certificates::view(cluster).await?));

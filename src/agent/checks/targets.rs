@@ -12,7 +12,7 @@ const ATTEMPTS: usize = 3;
 /// Maximum number of published ports to try for each service, which may publish a range.
 const PORTS_MAX: usize = 4;
 /// Port for containers that expose none. A refusal also shows that packets arrive.
-const DISCARD: u16 = 9;
+const DISCARD_PORT: u16 = 9;
 
 /// A container on this host.
 #[derive(Debug, Clone)]
@@ -25,27 +25,27 @@ pub(super) struct Source {
 
 /// The host whose ports this one tests.
 #[derive(Debug)]
-pub(super) struct Neighbour {
+pub(super) struct Peer {
     pub(super) name: String,
     /// Address of its agent.
     pub(super) address: SocketAddr,
     pub(super) published: BTreeSet<u16>,
-    /// The ports of its ingress, if it has sites to serve.
+    /// Ingress ports; empty if it serves no sites.
     pub(super) ingress: BTreeSet<u16>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Targets {
-    /// Containers that resolve a name.
+    /// Containers to send the DNS query from.
     pub(super) sources: Vec<Source>,
     /// Connections to replicas on the same network, by the name of their host.
     pub(super) replicas: BTreeMap<String, Vec<(Source, SocketAddr)>>,
-    pub(super) neighbour: Option<Neighbour>,
+    pub(super) peer: Option<Peer>,
 }
 
 impl Targets {
     pub(super) fn of(view: &ClusterView<'_>, has_ingress: bool) -> Self {
-        let mut targets = Self { neighbour: neighbour(view, has_ingress), ..Self::default() };
+        let mut targets = Self { peer: peer(view, has_ingress), ..Self::default() };
         for own in view.statuses_of(view.me).filter(|status| status.ready) {
             let (Some(id), Some((network, address))) =
                 (&own.past.id, own.addresses.first_key_value())
@@ -59,8 +59,9 @@ impl Targets {
             };
             let destination = |other: &ReplicaStatus| {
                 let address = other.addresses.get(network)?;
-                (other.ready && other.replica.app == own.replica.app)
-                    .then(|| SocketAddr::from((*address, other.past.exposes.unwrap_or(DISCARD))))
+                (other.ready && other.replica.app == own.replica.app).then(|| {
+                    SocketAddr::from((*address, other.past.exposes.unwrap_or(DISCARD_PORT)))
+                })
             };
             for (id, host) in view.hosts.iter().filter(|(id, _)| **id != view.me) {
                 for to in view.statuses_of(id).filter_map(destination).take(ATTEMPTS - 1) {
@@ -75,8 +76,8 @@ impl Targets {
     }
 }
 
-/// Returns the next live host of this zone, so that each is tested once. Other zones may be behind NAT.
-fn neighbour(view: &ClusterView<'_>, has_ingress: bool) -> Option<Neighbour> {
+/// Returns the next live host in this zone, in ring order, so each is probed once. Other zones may be behind NAT.
+fn peer(view: &ClusterView<'_>, has_ingress: bool) -> Option<Peer> {
     let zone = view.hosts.get(view.me)?.zone;
     let near = view.hosts.iter().filter(|(id, host)| {
         **id != view.me
@@ -98,7 +99,7 @@ fn neighbour(view: &ClusterView<'_>, has_ingress: bool) -> Option<Neighbour> {
     }
     let serves = has_ingress && facts.ingress && facts.ingress_problems.is_empty();
     let ingress = WEB_PORTS.into_iter().filter(|_| serves).collect();
-    Some(Neighbour { name: facts.name.clone(), address: facts.address, published, ingress })
+    Some(Peer { name: facts.name.clone(), address: facts.address, published, ingress })
 }
 
 fn is_behind_nat(host: &HostView<'_>) -> bool {

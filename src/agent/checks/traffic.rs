@@ -15,21 +15,21 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use super::targets::{Neighbour, Source, Targets};
+use super::targets::{Peer, Source, Targets};
 use crate::agent::cluster::Cluster;
 use crate::agent::{processes, question};
 use crate::api::{Finding, Verdict};
 use crate::logic::addresses::resolver_address;
 use crate::swarm::knock;
 
-/// Long enough for TCP to send its first packet three times.
+/// Allows for two SYN retransmissions.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns no finding for a path that no replica uses.
 pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
     let has_ingress = cluster.ingress.report().await.is_some();
     let targets = cluster.core.on_snapshot(move |core| Targets::of(&core.view(), has_ingress));
-    let Targets { sources, replicas, neighbour } = match targets.await {
+    let Targets { sources, replicas, peer } = match targets.await {
         Ok(targets) => targets,
         Err(error) => return vec![unchecked(&error.message)],
     };
@@ -47,7 +47,7 @@ pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
         findings.push(names);
         findings
     };
-    let (inside, outside) = tokio::join!(from_containers, join_all(neighbour.iter().map(ports)));
+    let (inside, outside) = tokio::join!(from_containers, join_all(peer.iter().map(ports)));
     [inside, outside.concat()].concat()
 }
 
@@ -56,7 +56,7 @@ fn unchecked(reason: &str) -> Finding {
     Finding::warning("containers", format!("not checked: {reason}"), remedy)
 }
 
-/// A folder in `/proc` for each container id.
+/// Maps container ids to their `/proc/PID` directories.
 struct Containers(BTreeMap<String, PathBuf>);
 
 impl Containers {
@@ -81,7 +81,7 @@ impl Containers {
         let attempts = sources.iter().map(|source| {
             Box::pin(async move {
                 let socket = self.open(source, || std::net::UdpSocket::bind((source.address, 0)));
-                let error = question::from_socket(socket, resolver).await.error;
+                let error = question::resolve_with(socket, resolver).await.error;
                 error.map_or(Ok(()), |error| Err((source, error)))
             })
         });
@@ -126,16 +126,16 @@ async fn connect(attempt: impl Future<Output = io::Result<TcpStream>>) -> Result
     result.map(drop).map_err(|error| error.kind())
 }
 
-async fn ports(host: &Neighbour) -> Vec<Finding> {
+async fn ports(host: &Peer) -> Vec<Finding> {
     let (kernel, published, ingress) = tokio::join!(
-        try_kernel(host),
-        try_ports("published ports", host, &host.published),
-        try_ports("ingress", host, &host.ingress)
+        probe_agent_port(host),
+        probe_ports("published ports", host, &host.published),
+        probe_ports("ingress", host, &host.ingress)
     );
     [vec![kernel], published, ingress].concat()
 }
 
-async fn try_kernel(Neighbour { name, address, .. }: &Neighbour) -> Finding {
+async fn probe_agent_port(Peer { name, address, .. }: &Peer) -> Finding {
     let port = address.port();
     match knock(*address).await {
         true => Finding::ok("failover", format!("`{name}` answers on {port}/tcp")),
@@ -147,8 +147,8 @@ async fn try_kernel(Neighbour { name, address, .. }: &Neighbour) -> Finding {
     }
 }
 
-async fn try_ports(check: &str, host: &Neighbour, ports: &BTreeSet<u16>) -> Vec<Finding> {
-    let Neighbour { name, address, .. } = host;
+async fn probe_ports(check: &str, host: &Peer, ports: &BTreeSet<u16>) -> Vec<Finding> {
+    let Peer { name, address, .. } = host;
     let attempts = ports.iter().map(|port| async move {
         let error = connect(TcpStream::connect((address.ip(), *port))).await.err()?;
         let found = format!("cannot connect to port {port} of `{name}`: {error}");

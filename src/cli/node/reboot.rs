@@ -11,7 +11,7 @@ use crate::cli::follow::is_passing;
 use crate::cli::{Context, args, show, terminal};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the cluster must stay healthy after a reboot. A replica without a health check is ready as soon as it runs.
+/// How long the cluster must stay healthy after a reboot, to catch replicas that crash on startup.
 const MONITOR: Duration = Duration::from_secs(5);
 
 /// Reboot hosts, one at a time

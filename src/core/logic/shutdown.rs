@@ -11,7 +11,7 @@ use crate::model::{
     Assignment, Availability, Deployment, HostId, HostWanted, Liveness, Phase, ReplicaId,
 };
 
-/// What the shutdown of its host does to a replica.
+/// What happens to a replica when its host shuts down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// It moves to another host first.

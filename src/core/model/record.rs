@@ -301,9 +301,9 @@ pub struct HostFacts {
     /// Networks of removed apps that Docker refuses to delete, by Docker name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stuck_networks: BTreeMap<String, AppName>,
-    /// The current boot of its machine.
-    #[serde(default, skip_serializing_if = "Boot::is_unknown")]
-    pub boot: Boot,
+    /// Its boot state.
+    #[serde(default, skip_serializing_if = "BootState::is_unknown")]
+    pub boot: BootState,
 }
 
 impl HostFacts {
@@ -345,14 +345,14 @@ impl HostFacts {
             images: BTreeSet::new(),
             blocks: Vec::new(),
             stuck_networks: BTreeMap::new(),
-            boot: Boot::default(),
+            boot: BootState::default(),
         }
     }
 }
 
-/// The current boot of a machine.
+/// A machine's boot state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Boot {
+pub struct BootState {
     /// The kernel's boot id. `None` if the agent cannot reboot its machine: it is older, or systemd does not run it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
@@ -364,7 +364,7 @@ pub struct Boot {
     pub shutting_down: bool,
 }
 
-impl Boot {
+impl BootState {
     /// Returns true if the agent has reported nothing.
     pub fn is_unknown(&self) -> bool {
         *self == Self::default()

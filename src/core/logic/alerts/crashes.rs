@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use crate::model::{Generation, Moment, ReplicaId, ReplicaStatus};
 
-/// Number of crashes within [`WINDOW`] that make a crash loop.
-const CRASHES_MIN: usize = 3;
-const WINDOW: Duration = Duration::from_secs(3600);
+/// A replica is crash-looping once it crashes this many times within [`CRASH_WINDOW`].
+const CRASH_THRESHOLD: usize = 3;
+const CRASH_WINDOW: Duration = Duration::from_secs(3600);
 
 /// The recent crashes of all replicas, as seen by this host.
 #[derive(Debug, Default)]
-pub struct Crashes(BTreeMap<(ReplicaId, Generation), History>);
+pub struct Crashes(BTreeMap<(ReplicaId, Generation), CrashHistory>);
 
 #[derive(Debug)]
-struct History {
+struct CrashHistory {
     restarts: u32,
-    /// Times of the last [`CRASHES_MIN`] crashes, oldest first.
+    /// Times of the last [`CRASH_THRESHOLD`] crashes, oldest first.
     crashes: Vec<Moment>,
 }
 
@@ -33,12 +33,12 @@ impl Crashes {
             let key = (status.replica.clone(), status.generation);
             // `muster restart` resets the count.
             let known = before.remove(&key).filter(|known| known.restarts <= status.restarts);
-            let mut history = known.unwrap_or(History { restarts: 0, crashes: Vec::new() });
+            let mut history = known.unwrap_or(CrashHistory { restarts: 0, crashes: Vec::new() });
             // Some services exit on purpose, and rely on `restart: always`.
             let is_clean = status.past.last_exit.or(status.exit_code) == Some(0);
             if status.restarts > history.restarts && !is_clean {
                 history.crashes.push(now);
-                history.crashes.drain(..history.crashes.len().saturating_sub(CRASHES_MIN));
+                history.crashes.drain(..history.crashes.len().saturating_sub(CRASH_THRESHOLD));
             }
             history.restarts = status.restarts;
             looping.extend(history.is_looping(now).then_some(status));
@@ -48,12 +48,12 @@ impl Crashes {
     }
 }
 
-impl History {
-    /// A loop is over once the replica has been running for as long as its last crashes took together.
+impl CrashHistory {
+    /// The loop ends once the uptime exceeds the time span of the recorded crashes.
     fn is_looping(&self, now: Moment) -> bool {
         let [first, .., last] = self.crashes[..] else { return false };
         let span = last.since(first);
-        self.crashes.len() == CRASHES_MIN && span <= WINDOW && now.since(last) <= span
+        self.crashes.len() == CRASH_THRESHOLD && span <= CRASH_WINDOW && now.since(last) <= span
     }
 }
 
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn rare_crashes_and_clean_exits_are_no_loop() {
+    fn rare_crashes_and_clean_exits_are_not_a_crash_loop() {
         check(&[45, 90], 1, None);
         check(&[10, 2000, 4000, 6000], 1, None);
         check(&[45, 90, 135, 180], 0, None);

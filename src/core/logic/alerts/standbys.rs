@@ -29,7 +29,7 @@ pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
     all_groups(view).filter_map(|(app, group)| of_group(view, app, &group, now)).collect()
 }
 
-/// Returns the volumes with `failover: auto` that would wait for their host all the same.
+/// Returns the volumes with `failover: auto` that no host could take over.
 pub fn without_failover(view: &ClusterView<'_>) -> Vec<String> {
     let stuck = all_groups(view).filter(|((revision, plan), group)| {
         let from = group.host(&plan.pins).filter(|_| group.rules.auto);
