@@ -86,6 +86,7 @@ mod network {
 mod volumes {
     mod copier;
     mod data;
+    mod expiry;
     pub(crate) mod moves;
     mod orders;
     mod repositories;

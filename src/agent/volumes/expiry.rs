@@ -9,8 +9,10 @@ use super::aside::list;
 use crate::agent::cluster::Cluster;
 use crate::api::{Happening, HappeningKind};
 use crate::docker::Engine;
+use crate::doctor::space_of;
 use crate::logic::core::Core;
 use crate::logic::operation::Failure;
+use crate::logic::room::{Room, Space};
 use crate::logic::volumes::aside::{APP, due};
 
 /// How often this host looks for data that is due.
@@ -20,21 +22,31 @@ const DISK_FULL_DELAY: Duration = Duration::from_secs(120);
 
 /// Deletes data when it is due, until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
+    // The host's `disk_full` is no reason to delete data: one image that does not fit sets it, even on another disk.
+    let mut room = Room::default();
     let mut full_since: Option<Instant> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let look = |core: &Core| {
-            let has_any = core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
-            let mut hosts = core.state().hosts();
-            (has_any, hosts.any(|(host, facts)| host == core.me() && facts.disk_full))
-        };
-        let Ok((has_any, is_full)) = cluster.core.look(look).await else { return };
+        let look =
+            |core: &Core| core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
+        let Ok(has_any) = cluster.core.look(look).await else { return };
+        let is_full = has_any
+            && volume_space(&*cluster.engine).await.is_some_and(|space| room.measured(space));
         full_since = is_full.then(|| full_since.unwrap_or_else(Instant::now));
         let is_full = full_since.is_some_and(|since| since.elapsed() >= DISK_FULL_DELAY);
         if has_any && let Err(failure) = cluster.delete_due(is_full).await {
             tracing::info!(reason = failure.reason, "cannot delete data that was set aside");
         }
     }
+}
+
+async fn volume_space(engine: &impl Engine) -> Option<Space> {
+    // This folder may be a disk of its own.
+    let folder = engine.info().await.ok()?.folder.join("volumes");
+    if folder.is_relative() {
+        return None;
+    }
+    tokio::task::spawn_blocking(move || space_of(&folder)).await.ok()?
 }
 
 impl<E: Engine> Cluster<E> {
