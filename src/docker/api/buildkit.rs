@@ -5,6 +5,7 @@ mod messages;
 mod request;
 mod rpc;
 mod session;
+mod transport;
 
 use std::pin::pin;
 use std::sync::Mutex;
@@ -22,8 +23,8 @@ use self::messages::{Empty, SolveRequest, StatusRequest};
 use self::request::Ids;
 use self::rpc::Status;
 use self::session::Offer;
+use self::transport::{Connection, SessionConnection};
 use super::error::one_sentence;
-use super::hijack::{Hijacked, http2};
 use super::session::{ASK_LIMIT, Link, STALL_LIMIT};
 use crate::{BoxStream, BuildEvent, BuildImage, EngineError};
 use muster_core::model::RegistryLogin;
@@ -46,22 +47,14 @@ pub(super) fn is_missing(error: &EngineError) -> bool {
 /// The connections for one build.
 pub(super) struct Connections {
     ids: Ids,
-    session: Hijacked,
-    control: Hijacked,
+    session: SessionConnection,
+    control: Box<dyn Connection>,
 }
 
 /// Connects to BuildKit.
 pub(super) async fn connect(link: &Link) -> Result<Connections, EngineError> {
-    let action = "connect to BuildKit";
     let ids = Ids { build: random_id(), session: random_id() };
-    let mut headers = vec![
-        ("x-docker-expose-session-uuid", ids.session.as_str()),
-        ("x-docker-expose-session-name", "muster"),
-    ];
-    let methods = session::METHODS.iter();
-    headers.extend(methods.map(|method| ("x-docker-expose-session-grpc-method", *method)));
-    let session = http2(link, action, "/session", &headers).await?;
-    let control = http2(link, action, "/grpc", &[]).await?;
+    let (session, control) = transport::open(link, &ids.session).await?;
     Ok(Connections { ids, session, control })
 }
 
@@ -103,7 +96,7 @@ pub(super) async fn build(
     };
     let served = async {
         // The build fails as well, and its error explains more.
-        if let Err(error) = session::serve(session, &offer).await {
+        if let Err(error) = session.serve(&ids.session, &offer).await {
             tracing::debug!(%error, "the session of a build broke");
         }
         std::future::pending().await

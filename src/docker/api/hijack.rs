@@ -23,7 +23,6 @@ use tokio::time::Instant;
 use super::error::one_sentence;
 use super::session::{Link, START_LIMIT, bounded, versioned};
 use crate::{ATTACH_MAX, EngineError, Said};
-use muster_runtime::telemetry::chain;
 
 /// Maximum number of containers waiting for a user to attach. When exceeded, the oldest connection is closed.
 const HELD_MAX: usize = 64;
@@ -155,11 +154,8 @@ async fn send(
     if let Some(uri) = versioned(request.uri(), api) {
         *request.uri_mut() = uri;
     }
-    bounded(action, START_LIMIT, ask(link.socket(), request)).await?.map_err(|error| {
-        link.forget();
-        let socket = link.socket().to_owned();
-        EngineError::Unreachable { socket, detail: chain(&*error) }
-    })
+    let answer = bounded(action, START_LIMIT, ask(link.socket(), request)).await?;
+    answer.map_err(|error| link.unreachable(&*error))
 }
 
 async fn ask(

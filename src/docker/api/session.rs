@@ -17,6 +17,7 @@ use super::EngineReport;
 use super::error::engine_error;
 use crate::installation::containerd_root;
 use crate::{EngineError, EngineInfo, Offers, Unsupported};
+use muster_runtime::telemetry::chain;
 
 /// Timeout for queries. A daemon that is busy starting containers on a small board still responds within seconds.
 pub(super) const ASK_LIMIT: Duration = Duration::from_secs(20);
@@ -125,6 +126,12 @@ impl Link {
         let session = Arc::new(self.negotiate().await?);
         *self.session.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&session));
         Ok(session)
+    }
+
+    /// Ends the session after a connection has failed, and returns the error to report.
+    pub(super) fn unreachable(&self, cause: &(dyn std::error::Error + 'static)) -> EngineError {
+        self.forget();
+        EngineError::Unreachable { socket: self.socket.clone(), detail: chain(cause) }
     }
 
     /// The daemon may return with another version.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::poll_fn;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use hyper::HeaderMap;
 use prost::Message;
@@ -179,20 +180,35 @@ fn encode(message: &impl Message) -> Bytes {
 
 /// Calls a method with one message, and returns the response.
 pub(super) async fn call(
-    client: &h2::client::SendRequest<Bytes>,
+    client: &SendRequest<Bytes>,
     method: &str,
     message: &impl Message,
 ) -> Result<Inbox, Status> {
-    let request = hyper::Request::post(format!("http://docker{method}"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .body(())
-        .expect("method names are valid in an address");
-    let mut client = client.clone().ready().await?;
-    let (response, stream) = client.send_request(request, false)?;
-    let mut outbox = Outbox(stream);
+    let (response, mut outbox) = start(client, method, &[]).await?;
     outbox.send(message).await?;
     outbox.0.send_data(Bytes::new(), true)?;
+    receive(response).await
+}
+
+/// Starts a call without sending a message.
+pub(super) async fn start(
+    client: &SendRequest<Bytes>,
+    method: &str,
+    metadata: &[(&str, &str)],
+) -> Result<(ResponseFuture, Outbox), Status> {
+    let mut request = hyper::Request::post(format!("http://docker{method}"))
+        .header("content-type", "application/grpc")
+        .header("te", "trailers");
+    for (name, value) in metadata {
+        request = request.header(*name, *value);
+    }
+    let request = request.body(()).expect("method names and ids are valid in a request");
+    let (response, stream) = client.clone().ready().await?.send_request(request, false)?;
+    Ok((response, Outbox(stream)))
+}
+
+/// Waits for the response headers of a call.
+pub(super) async fn receive(response: ResponseFuture) -> Result<Inbox, Status> {
     let response = response.await?;
     // A call that fails immediately has its result in the response headers.
     if response.headers().contains_key("grpc-status") {

@@ -10,11 +10,11 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
 use super::messages::{Credentials, Empty, Healthy, Named, Piece};
 use super::rpc::{INTERNAL, Inbox, NOT_FOUND, Outbox, Status, UNIMPLEMENTED};
+use super::transport::Connection;
 use crate::{Answer, BoxStream, BuildAsk, BuildEvent, EngineError, Wanted, logins};
 use muster_core::model::{DOCKER_HUB, RegistryLogin};
 
@@ -52,10 +52,7 @@ pub(super) struct Offer {
 }
 
 /// Answers BuildKit's calls until the connection closes.
-pub(super) async fn serve(
-    connection: impl AsyncRead + AsyncWrite + Unpin,
-    offer: &Offer,
-) -> Result<(), h2::Error> {
+pub(super) async fn serve(connection: Box<dyn Connection>, offer: &Offer) -> Result<(), h2::Error> {
     let mut connection = h2::server::handshake(connection).await?;
     let mut calls = FuturesUnordered::new();
     loop {

@@ -1,0 +1,102 @@
+//! Opens the connections of a build. Current engines accept gRPC on their socket, and tunnel the session through a call.
+//! Older ones upgrade requests to `/grpc` and `/session` instead.
+
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+use super::messages::Piece;
+use super::rpc::{self, Status};
+use super::session::{self, Offer};
+use crate::EngineError;
+use crate::api::hijack::{Hijacked, http2};
+use crate::api::session::{ApiVersion, Link};
+
+/// The version that deprecates `/grpc` and `/session`.
+const NATIVE_GRPC: ApiVersion = ApiVersion::minor(53);
+const SESSION: &str = "/moby.buildkit.v1.Control/Session";
+/// Buffer size for each direction of a tunnelled session.
+const TUNNEL_BUFFER_SIZE: usize = 256 * 1024;
+
+/// A connection on which HTTP/2 has not begun yet.
+pub(super) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+/// The connection on which BuildKit calls muster.
+pub(super) enum SessionConnection {
+    Upgraded(Hijacked),
+    Tunnelled(UnixStream),
+}
+
+/// Returns the connections for the session and for the build itself.
+pub(super) async fn open(
+    link: &Link,
+    session_id: &str,
+) -> Result<(SessionConnection, Box<dyn Connection>), EngineError> {
+    if link.session().await?.api >= NATIVE_GRPC {
+        return Ok((SessionConnection::Tunnelled(dial(link).await?), Box::new(dial(link).await?)));
+    }
+    let action = "connect to BuildKit";
+    let session = http2(link, action, "/session", &headers(session_id)).await?;
+    Ok((SessionConnection::Upgraded(session), Box::new(http2(link, action, "/grpc", &[]).await?)))
+}
+
+async fn dial(link: &Link) -> Result<UnixStream, EngineError> {
+    UnixStream::connect(link.socket()).await.map_err(|error| link.unreachable(&error))
+}
+
+fn headers(session_id: &str) -> Vec<(&str, &str)> {
+    let mut headers = vec![
+        ("x-docker-expose-session-uuid", session_id),
+        ("x-docker-expose-session-name", "muster"),
+    ];
+    headers.extend(session::METHODS.map(|method| ("x-docker-expose-session-grpc-method", method)));
+    headers
+}
+
+impl SessionConnection {
+    /// Answers BuildKit's calls until the connection closes.
+    pub(super) async fn serve(self, session_id: &str, offer: &Offer) -> Result<(), Status> {
+        match self {
+            Self::Upgraded(connection) => Ok(session::serve(Box::new(connection), offer).await?),
+            Self::Tunnelled(socket) => {
+                let (server_end, tunnel_end) = tokio::io::duplex(TUNNEL_BUFFER_SIZE);
+                tokio::select! {
+                    served = session::serve(Box::new(server_end), offer) => Ok(served?),
+                    closed = tunnel(Box::new(socket), session_id, tunnel_end) => closed,
+                }
+            }
+        }
+    }
+}
+
+/// Copies bytes between `local` and the messages of a `Session` call, until either ends.
+async fn tunnel(
+    socket: Box<dyn Connection>,
+    session_id: &str,
+    local: impl Connection,
+) -> Result<(), Status> {
+    let (client, connection) = h2::client::handshake(socket).await?;
+    let (response, mut outbox) = rpc::start(&client, SESSION, &headers(session_id)).await?;
+    let (mut reader, mut writer) = tokio::io::split(local);
+    let send = async {
+        loop {
+            let mut data = BytesMut::with_capacity(TUNNEL_BUFFER_SIZE);
+            let Ok(1..) = reader.read_buf(&mut data).await else { return Ok(()) };
+            outbox.send(&Piece { data: data.freeze() }).await?;
+        }
+    };
+    let receive = async {
+        let mut inbox = rpc::receive(response).await?;
+        while let Some(Piece { data }) = inbox.next().await? {
+            let Ok(()) = writer.write_all(&data).await else { return Ok(()) };
+        }
+        inbox.end().await
+    };
+    tokio::select! {
+        sent = send => sent,
+        received = receive => received,
+        closed = connection => Ok(closed?),
+    }
+}
