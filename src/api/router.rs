@@ -106,7 +106,7 @@ pub(super) fn routes() -> Vec<Route> {
         change("/v1/stored/remove", post(stored::remove)),
         look("/v1/nodes/{host}", get(host)),
         look("/v1/nodes/remove/plan", post(plan_removal)),
-        change("/v1/nodes/reboot", post(care::reboot)),
+        change("/v1/reboot", post(care::reboot)),
         change("/v1/nodes/remove", post(remove_node)),
         look("/v1/audit", get(audit)),
         any("/v1/apps", get(members::apps)),

@@ -55,7 +55,7 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/stored/remove", CHANGE),
     ("/v1/nodes/{host}", ALL),
     ("/v1/nodes/remove/plan", ALL),
-    ("/v1/nodes/reboot", CHANGE),
+    ("/v1/reboot", CHANGE),
     ("/v1/nodes/remove", CHANGE),
     ("/v1/audit", ALL),
     ("/v1/apps", ALL),

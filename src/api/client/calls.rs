@@ -205,7 +205,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn reboot_host(&self, request: &RebootRequest) -> Result<RebootPlan, ClientError> {
-        self.post("/v1/nodes/reboot", request, WORK).await
+        self.post("/v1/reboot", request, WORK).await
     }
 
     /// [`crate::api::Backend::change_host`].
