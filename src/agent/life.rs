@@ -35,7 +35,7 @@ impl<E: Engine> Agent<E> {
         &self,
         cluster: &Arc<Cluster<E>>,
         name: &'static str,
-        task: fn(Self, Arc<Cluster<E>>) -> F,
+        task: impl Fn(Self, Arc<Cluster<E>>) -> F + Send + 'static,
     ) {
         let (agent, own) = (self.clone(), Arc::clone(cluster));
         cluster.supervisor.keep_running(name, move || {

@@ -103,9 +103,12 @@ pub(super) fn start<E: Engine>(
         .local_address()
         .map_or(config.listen, |bound| SocketAddr::new(config.listen.ip(), bound.port()));
     let supervisor = &cluster.supervisor;
-    supervisor.spawn_until_stop("names", advertised::follow(Arc::clone(cluster), intents.clone()));
+    let (own, followed) = (Arc::clone(cluster), intents.clone());
+    supervisor
+        .keep_running("names", move || advertised::follow(Arc::clone(&own), followed.clone()));
     if config.port_mapping {
-        supervisor.spawn_until_stop("port mapping", router::run(Arc::clone(cluster), listen));
+        let own = Arc::clone(cluster);
+        supervisor.keep_running("port mapping", move || router::run(Arc::clone(&own), listen));
     }
     let locator = Locator {
         cluster: Arc::clone(cluster),

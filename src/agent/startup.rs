@@ -250,10 +250,10 @@ fn start_background_tasks<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>
     agent.keep_running(cluster, "adoptions", |_, cluster| {
         Arc::clone(&cluster.adoptions).watch(cluster.core.clone(), cluster.observer.clone())
     });
-    if agent.config.keep_images.is_some() {
-        agent.keep_running(cluster, "old images", |agent, cluster| {
+    if let Some(keep) = agent.config.keep_images {
+        agent.keep_running(cluster, "old images", move |_, cluster| {
             let (engine, managed) = (Arc::clone(&cluster.engine), Arc::clone(&cluster.managed));
-            cleanup::run(engine, cluster.core.clone(), managed, agent.config.keep_images)
+            cleanup::run(engine, cluster.core.clone(), managed, keep)
         });
     }
     let (supervisor, folder) = (&cluster.supervisor, &agent.config.data_dir);
@@ -261,7 +261,7 @@ fn start_background_tasks<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>
     supervisor.spawn_essential("standby copies", standby::rounds::run(Arc::clone(cluster)));
     let forwarding = log_sinks::forward::run(Arc::clone(cluster), folder.clone());
     supervisor.spawn_essential("log sinks", forwarding);
-    supervisor.spawn("trends", sampler::run(Arc::clone(cluster), folder.clone()));
+    sampler::start(agent, cluster);
     git_deploys::start(agent, cluster);
     dashboard::start(agent, cluster);
     if cluster.identity.is_restored() {

@@ -102,7 +102,7 @@ pub fn start(
     let (applied, told) = watch::channel(None);
     let run = reconcile::run(intent, lent, applied, tunnels, supervisor.clone());
     supervisor.spawn_essential("network", run);
-    supervisor.spawn_until_stop("bridges", reconcile::follow_bridges());
+    supervisor.keep_running("bridges", reconcile::follow_bridges);
     told
 }
 

@@ -110,6 +110,16 @@ impl Supervisor {
         self.keep_running_boxed(name, Box::new(move || Box::pin(start())));
     }
 
+    /// Like [`Supervisor::keep_running`], and passes a clone of `state` to each run.
+    pub fn keep_running_with<S, F>(&self, name: &'static str, state: &S, task: fn(S) -> F)
+    where
+        S: Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let state = state.clone();
+        self.keep_running(name, move || task(state.clone()));
+    }
+
     fn keep_running_boxed(
         &self,
         name: &'static str,

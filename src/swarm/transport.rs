@@ -231,13 +231,13 @@ impl Transport {
             handshakes: Arc::new(Semaphore::new(INCOMING_MAX)),
             trust,
         });
-        supervisor.spawn_until_stop("accept", Arc::clone(&shared).accept());
-        supervisor.spawn_until_stop("outdated connections", Arc::clone(&shared).close_outdated());
-        supervisor.spawn_until_stop("losses", Arc::clone(&shared).forget_old_losses());
+        supervisor.keep_running_with("accept", &shared, Shared::accept);
+        supervisor.keep_running_with("outdated connections", &shared, Shared::close_outdated);
+        supervisor.keep_running_with("losses", &shared, Shared::forget_old_losses);
         {
             // On that thread, probes are not delayed by a busy agent.
             let _on = shared.thread.handle().enter();
-            supervisor.spawn_until_stop("paths", Arc::clone(&shared.paths).run());
+            supervisor.keep_running_with("paths", &shared.paths, Paths::run);
         }
         let stop = supervisor.stop_token();
         let ending = shared.endpoint.clone();

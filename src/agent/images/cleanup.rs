@@ -82,14 +82,13 @@ pub(super) fn needed(state: &State) -> BTreeMap<String, BTreeSet<AppName>> {
     needed
 }
 
-/// Periodically removes images that have not been needed for the time `keep`. `None` keeps all images.
+/// Periodically removes images that have not been needed for the time `keep`.
 pub(in crate::agent) async fn run<E: Engine>(
     engine: Arc<E>,
     core: CoreHandle,
     managed: Arc<ManagedImages>,
-    keep: Option<Duration>,
+    keep: Duration,
 ) {
-    let Some(keep) = keep else { return };
     // Skip the first tick: an agent has more urgent work when it starts.
     let pause = keep.clamp(LOOK_MIN, LOOK);
     let mut look = tokio::time::interval_at(Instant::now() + pause, pause);

@@ -102,10 +102,9 @@ impl Archive {
     ) -> Self {
         let folder = data_dir.join(FOLDER).into();
         let archive = Self { folder, limits, supervisor: supervisor.clone() };
-        let sweeping = archive.clone();
-        supervisor.spawn_until_stop("old logs", async move {
+        supervisor.keep_running_with("old logs", &archive, |archive| async move {
             loop {
-                sweeping.blocking(Self::prune).await;
+                archive.blocking(Self::prune).await;
                 sleep(SWEEP).await;
             }
         });

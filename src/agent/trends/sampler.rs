@@ -2,16 +2,17 @@
 //! calls.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::connections::{Connections, Started};
 use super::history::{STEP, Sample, add_up, last_slot};
 use crate::agent::clock::wall_millis;
 use crate::agent::cluster::Cluster;
+use crate::agent::handle::Agent;
 use crate::agent::measures::Taken;
 use crate::docker::Engine;
 use crate::ingress::report::Report;
@@ -27,21 +28,23 @@ const SAVE: Duration = Duration::from_secs(30 * 60);
 
 type Place = (AppName, ServiceName);
 
-/// Samples until the agent stops, and then saves the history in `folder`.
-pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, folder: PathBuf) {
-    let stop = cluster.supervisor.stop_token();
-    let mut sampler = Sampler::default();
-    let (mut saved, mut has_samples) = (Instant::now(), false);
-    while let Some(Some((slot, sample))) = stop.run_until_cancelled(sampler.next(&cluster)).await {
-        cluster.trends.add(slot, &sample);
-        has_samples = true;
-        if saved.elapsed() >= SAVE {
-            save(&cluster, &folder).await;
-            saved = Instant::now();
+/// Samples until the agent stops, and then saves the history.
+pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+    agent.keep_running(cluster, "trends", run);
+    let (own, folder) = (Arc::clone(cluster), agent.config.data_dir.clone());
+    cluster.supervisor.spawn("save trends", async move {
+        let stop = own.supervisor.stop_token();
+        while !stop.is_cancelled() {
+            stop.run_until_cancelled(sleep(SAVE)).await;
+            save(&own, &folder).await;
         }
-    }
-    if has_samples {
-        save(&cluster, &folder).await;
+    });
+}
+
+async fn run<E: Engine>(_: Agent<E>, cluster: Arc<Cluster<E>>) {
+    let mut sampler = Sampler::default();
+    while let Some((slot, sample)) = sampler.next(&cluster).await {
+        cluster.trends.add(slot, &sample);
     }
 }
 

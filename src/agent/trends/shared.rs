@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::OnceCell;
@@ -23,6 +24,8 @@ type Cached = Arc<OnceCell<TrendsView>>;
 #[derive(Debug, Default)]
 pub(in crate::agent) struct SharedTrends {
     history: Mutex<History>,
+    /// Whether this process has added a sample.
+    has_changed: AtomicBool,
     /// By app, or `None` for the hosts.
     cache: Mutex<BTreeMap<(Option<AppName>, Window), Cached>>,
 }
@@ -44,8 +47,11 @@ impl SharedTrends {
         }
     }
 
-    /// Writes the history to the agent's folder. Blocks.
+    /// Writes the history to the agent's folder, if it has changed. Blocks.
     pub(super) fn save(&self, folder: &Path, host: &HostId) -> io::Result<()> {
+        if !self.has_changed.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let text = serde_json::to_vec(&(host, &*locked(&self.history)))?;
         let file = folder.join(FILE);
         write_private(&file.with_extension("new"), &file, &text)
@@ -54,6 +60,7 @@ impl SharedTrends {
     /// Adds a sample, and frees answers that no request will use again.
     pub(super) fn add(&self, slot: u64, sample: &Sample) {
         locked(&self.history).add(slot, sample);
+        self.has_changed.store(true, Ordering::Relaxed);
         locked(&self.cache).retain(|(_, window), _| window.slot + 1 == slot);
     }
 
