@@ -17,7 +17,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use super::core_handle::CoreHandle;
 use super::observer::ObserverHandle;
 use super::requests::own_path;
-use super::volumes::rename;
+use super::volumes::{blocking, rename};
 use crate::docker::{Alteration, CreateContainer, CreateVolume, Engine};
 use crate::logic::adoption::{Next, inherited, next};
 use crate::logic::core::Core;
@@ -248,7 +248,10 @@ impl<E: Engine> Adoptions<E> {
         let [from, to] = <[PathBuf; 2]>::try_from(folders).expect("there are two");
         match tokio::fs::try_exists(&from).await {
             Ok(false) => Ok(()),
-            Ok(true) | Err(_) => rename(from, to).await,
+            Ok(true) | Err(_) => {
+                keep_registered(&from).await?;
+                rename(from, to).await
+            }
         }
     }
 
@@ -366,6 +369,17 @@ fn leave_empty(container: &mut CreateContainer, volumes: &BTreeMap<String, Strin
             *nocopy |= container.volumes.get(name).is_some_and(|name| volumes.contains_key(name));
         }
     }
+}
+
+/// Gives a volume an empty options file. When Docker 29 starts, it forgets volumes that have neither that nor a folder.
+async fn keep_registered(folder: &Path) -> Result<(), Failure> {
+    let file = folder.with_file_name("opts.json");
+    let write = move || match file.try_exists()? {
+        true => Ok(()),
+        false => write_private(&file.with_extension("new"), &file, b"{}"),
+    };
+    let failed = |error| format!("cannot write next to `{}`: {error}", folder.display()).into();
+    blocking(write).await.map_err(failed)
 }
 
 #[cfg(test)]

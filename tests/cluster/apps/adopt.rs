@@ -145,13 +145,20 @@ fn a_project_is_taken_over_with_its_data_or_runs_on_as_before() {
 fn after_a_power_cut_in_between_only_the_new_containers_run() {
     let Some(shop) = Shop::open(1) else { return };
     shop.cluster.spawn_in("h1", "adopt", &shop.folder, &[MUSTER, "adopt", "-y"]);
+    let cut_power = || {
+        shop.cluster.control(&["kill", "h1"]);
+        shop.cluster.control(&["boot", "h1"]);
+        shop.cluster.start_agent("h1");
+    };
     wait_for("the first old container stops", LATER, || shop.running()[0].len() < 3);
-    shop.cluster.control(&["kill", "h1"]);
-    shop.cluster.control(&["boot", "h1"]);
-    shop.cluster.start_agent("h1");
+    cut_power();
     wait_for("the old containers are put aside", LATER, || {
         let names = shop.docker("ps -a --format '{{.Names}}'").success();
         names.lines().filter(|name| name.ends_with(".before-muster")).count() == 3
     });
     shop.expect_new();
+
+    let volumes = shop.docker("volume ls --quiet | sort").success();
+    cut_power();
+    assert_eq!(shop.docker("volume ls --quiet | sort").success(), volumes, "Docker forgets none");
 }
