@@ -41,11 +41,15 @@ pub(super) struct Targets {
     /// Connections to replicas on the same network, by the name of their host.
     pub(super) replicas: BTreeMap<String, Vec<(Source, SocketAddr)>>,
     pub(super) peer: Option<Peer>,
+    /// A replica on this host that is waiting for a retry, and its error.
+    pub(super) failing: Option<(String, String)>,
 }
 
 impl Targets {
     pub(super) fn of(view: &ClusterView<'_>, has_ingress: bool) -> Self {
-        let mut targets = Self { peer: peer(view, has_ingress), ..Self::default() };
+        let mut retrying = view.statuses_of(view.me).filter(|status| status.again.is_some());
+        let failing = retrying.find_map(|own| Some((own.replica.to_string(), own.reason.clone()?)));
+        let mut targets = Self { peer: peer(view, has_ingress), failing, ..Self::default() };
         for own in view.statuses_of(view.me).filter(|status| status.ready) {
             let (Some(id), Some((network, address))) =
                 (&own.past.id, own.addresses.first_key_value())

@@ -29,13 +29,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
     let has_ingress = cluster.ingress.report().await.is_some();
     let targets = cluster.core.on_snapshot(move |core| Targets::of(&core.view(), has_ingress));
-    let Targets { sources, replicas, peer } = match targets.await {
+    let Targets { sources, replicas, peer, failing } = match targets.await {
         Ok(targets) => targets,
         Err(error) => return vec![unchecked(&error.message)],
     };
     let from_containers = async {
         if sources.is_empty() {
-            return Vec::new();
+            return Vec::from_iter(failing.map(none_ready));
         }
         let containers = Containers(processes::of_containers().await);
         if sources.iter().all(|source| containers.open(source, TcpSocket::new_v4).is_err()) {
@@ -54,6 +54,13 @@ pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
 fn unchecked(reason: &str) -> Finding {
     let remedy = "run the agent as root, outside of a container, and try again";
     Finding::warning("containers", format!("not checked: {reason}"), remedy)
+}
+
+fn none_ready((replica, error): (String, String)) -> Finding {
+    let found = format!("not checked: no replica is ready, and `{replica}` fails: {error}");
+    let remedy =
+        "fix the error that `muster ps` shows, and check that `docker run` works on this host";
+    Finding::warning("containers", found, remedy)
 }
 
 /// Maps container ids to their `/proc/PID` directories.

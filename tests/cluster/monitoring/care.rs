@@ -92,3 +92,17 @@ fn doctor_finds_and_fixes_limits_of_another_host(cluster: &Cluster) {
     let raised = cluster.exec("h2", &["cat", "/run/instances"]).success();
     assert_eq!(stored, format!("fs.inotify.max_user_instances = {raised}"));
 }
+
+#[test]
+fn doctor_warns_about_a_host_on_which_no_container_starts() {
+    let cluster = Cluster::form(1);
+    cluster.load("h1", &["busybox:1"]);
+    let disk = ["mount", "-t", "tmpfs", "-o", "ro", "disk", "/var/lib/docker/containers"];
+    cluster.exec("h1", &disk).success();
+    let folder = cluster.compose("shop", "services: { web: { image: 'busybox:1' } }");
+    cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
+    wait_for("doctor reports Docker's error", SOON, || {
+        let findings = cluster.muster("h1", &["doctor", "--json"]).stdout;
+        findings.contains("no replica is ready") && findings.contains("read-only file system")
+    });
+}
