@@ -11,6 +11,7 @@ use super::handle::Agent;
 use super::projects::{confine, limits};
 use super::submit::check_extras;
 use super::views::too_old;
+use crate::api::edits::check_running;
 use crate::api::{
     ApiError, Asker, ErrorKind, ForgetRun, JobView, Jobs, LeftOutView, RunName, RunView,
     ScheduleView, StartRun, one_of,
@@ -21,7 +22,7 @@ use crate::logic::plan::runs::{OPEN_MAX, run_name};
 use crate::logic::state::State;
 use crate::logic::view::ClusterView;
 use crate::model::{
-    AppName, Cause, Extras, Intent, MountSource, Plan, ReplicaId, Run, RunRequest, RunWish, Runs,
+    AppName, Cause, Extras, MountSource, Plan, ReplicaId, Run, RunRequest, RunWish, Runs,
     SealedRevision, ServiceName, Variant,
 };
 
@@ -180,12 +181,8 @@ impl<E: Engine> Agent<E> {
 
 pub(super) fn running<'c>(state: &'c State, app: &AppName) -> Result<&'c SealedRevision, ApiError> {
     let revision = state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
-    match revision.intent {
-        Intent::Run => Ok(revision),
-        Intent::Remove | Intent::RemoveWithVolumes => {
-            Err(ApiError::user(format!("app `{app}` is being removed")))
-        }
-    }
+    check_running(revision)?;
+    Ok(revision)
 }
 
 pub(super) fn runs_of<'c>(state: &'c State, app: &AppName, name: &ServiceName) -> Option<&'c Runs> {

@@ -160,9 +160,10 @@ async fn await_deletion(
     }
     for silent in &all.silent {
         let host = &silent.host;
-        context
-            .printer
-            .warn(&format!("host `{host}` does not respond; it removes its volumes later"));
+        context.printer.warn(&format!(
+            "host `{host}` does not respond; it removes its volumes later, unless you run `muster up` \
+             before it returns"
+        ));
     }
     Ok(())
 }

@@ -225,7 +225,10 @@ async fn copy(
                 let error = CliError::from(error);
                 let exists = !replace && error.to_string().contains("already has a volume");
                 if exists {
-                    error.hint(format!("`--replace` sets the copy on host `{}` aside", to.name))
+                    error.hint(format!(
+                        "`muster volume mv --replace` sets the copy on host `{}` aside",
+                        to.name
+                    ))
                 } else {
                     error
                 }
