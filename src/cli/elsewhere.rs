@@ -12,6 +12,7 @@ use super::errors::{CliError, Kind};
 use crate::api::RenewRequest;
 use crate::api::client::{Client, ClientError, Connect, Duplex};
 use crate::config::DEFAULT_SOCKET;
+use crate::model::HostId;
 use crate::swarm::{Remote, RemoteError};
 use crate::telemetry::chain;
 
@@ -100,6 +101,21 @@ impl Elsewhere {
         if let Some(remote) = remote {
             remote.close().await;
         }
+    }
+
+    /// Connects to another member if this command is connected to `host`.
+    pub(super) async fn avoid(self: &Arc<Self>, host: &HostId) -> Result<(), CliError> {
+        let client = Client::elsewhere(Arc::clone(self) as Arc<dyn Connect>);
+        let mut members = client.renew(&RenewRequest { certificate: false }).await?.members;
+        if self.remote().as_ref().is_some_and(|remote| remote.host() != host) {
+            return Ok(());
+        }
+        members.retain(|(member, _)| member != host);
+        let reached = Remote::reach(&self.kept()?.credentials, &members).await;
+        let other = reached.map_err(|error| self.away(&error))?;
+        self.close().await;
+        *self.remote() = Some(other);
+        Ok(())
     }
 
     fn contexts(&self) -> Result<&Contexts, CliError> {

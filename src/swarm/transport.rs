@@ -460,7 +460,10 @@ impl Shared {
 
     async fn accept(self: Arc<Self>) {
         while let Some(incoming) = self.endpoint.accept().await {
-            let Ok(permit) = Arc::clone(&self.handshakes).try_acquire_owned() else {
+            // Operators only try the next member if the handshake fails.
+            let is_removed = self.members.borrow().refused.contains(&self.me);
+            let permit = Arc::clone(&self.handshakes).try_acquire_owned();
+            let (Ok(permit), false) = (permit, is_removed) else {
                 incoming.refuse();
                 continue;
             };

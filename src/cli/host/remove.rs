@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::ssh::{Machine, Sockets};
 use super::survey::{PROGRAM, Survey};
-use crate::api::{HostChange, RemoveRequest};
+use crate::api::{HostChange, Removal, RemoveRequest};
 use crate::cli::apply::say_changes;
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, args, drain};
-use crate::model::Availability;
+use crate::model::{Availability, HostId};
 
 /// Waits until the agent has removed its containers, as it does once its host has left the cluster.
 const EMPTY: &str = r#"
@@ -63,7 +63,7 @@ pub(super) async fn run(args: RmArgs, context: &Context) -> Result<Outcome, CliE
 
 async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(), CliError> {
     let survey = Survey::of(machine).await?;
-    let host = survey.own_node().map(|node| node.id.to_string());
+    let host = survey.own_node().map(|node| node.id.clone());
     if survey.nodes.len() > 1 && host.is_none() {
         let words = format!("cannot tell which host of its cluster `{}` is", machine.target);
         return Err(CliError::user(words).hint("use `muster node rm` with its name"));
@@ -74,7 +74,7 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
         return Err(CliError::user(words).hint("run `muster down` for each app first"));
     }
     if let Some(host) = host.filter(|_| !is_last) {
-        leave(args, &host, context).await?;
+        leave(args, machine, &host, context).await?;
         if args.dry_run {
             return Ok(());
         }
@@ -96,10 +96,25 @@ async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(
 }
 
 /// Moves the replicas away, and removes the host from the cluster.
-async fn leave(args: &RmArgs, host: &str, context: &Context) -> Result<(), CliError> {
+async fn leave(
+    args: &RmArgs,
+    machine: &Machine,
+    host: &HostId,
+    context: &Context,
+) -> Result<(), CliError> {
+    // A host cannot remove itself.
+    if let Some(elsewhere) = &context.elsewhere {
+        elsewhere.avoid(host).await?;
+    }
     let client = context.client();
+    // The host is alive, which needs `force`.
+    let request = |dry_run| RemoveRequest { host: host.to_string(), force: true, dry_run };
+    let removal = client.remove_node(&request(true)).await?;
+    if !args.force && !args.dry_run {
+        check_volumes(&removal, machine).await?;
+    }
     let change = HostChange {
-        host: host.to_owned(),
+        host: host.to_string(),
         availability: Some(Availability::Drain),
         ..HostChange::default()
     };
@@ -116,13 +131,29 @@ async fn leave(args: &RmArgs, host: &str, context: &Context) -> Result<(), CliEr
     if let (Some(stays), false) = (end.stays.first(), args.force) {
         let words = format!("`{}` stays on `{}`: {}", stays.replica, plan.host, stays.reason);
         return Err(CliError::user(words).hint(format!(
-            "move its data with `muster node drain --with-volumes {}`, or add `--force`",
+            "add `--force` to remove the host anyway, or undo the drain with `muster node activate {}`",
             plan.host
         )));
     }
-    // The host is alive, which needs `force`.
-    let request = RemoveRequest { host: host.to_owned(), force: true, dry_run: false };
-    client.remove_node(&request).await?;
+    client.remove_node(&request(false)).await?;
     context.printer.say(&format!("removed host `{}` from the cluster", plan.host));
+    if let Some(elsewhere) = &context.elsewhere
+        && let Err(error) = elsewhere.refresh_after(Duration::ZERO).await
+    {
+        context.printer.warn(&format!("the context still lists the host: {error}"));
+    }
     Ok(())
+}
+
+/// Refuses to remove a host with the data of an app, even if no replica uses it at the moment.
+async fn check_volumes(removal: &Removal, machine: &Machine) -> Result<(), CliError> {
+    let Removal { name, changes, .. } = removal;
+    // The plan also lists volumes that have been deleted since.
+    let existing = machine.run("docker volume ls --quiet").await?;
+    let mut volumes = changes.iter().filter_map(|change| change.subject.strip_prefix("volume "));
+    let volume = volumes.find(|volume| existing.lines().any(|line| line == *volume));
+    let Some(volume) = volume else { return Ok(()) };
+    Err(CliError::user(format!("host `{name}` has the data of `{volume}`")).hint(format!(
+        "move it with `muster node drain --with-volumes {name}` while its app is up, or add `--force`"
+    )))
 }

@@ -9,6 +9,17 @@ use std::time::Instant;
 use crate::hosts::systemd;
 use crate::support::{Cluster, Ended, MUSTER, PAGE, PORT, SOON, Visitors, released, wait_for};
 
+const STORE: &str = "services:
+  db:
+    image: busybox:1
+    command: sleep 1d
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+    deploy: { placement: { constraints: [node.hostname == h1] } }
+volumes:
+  data:
+";
+
 /// Takes Docker away from a host.
 const UNDOCKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/undocker.sh");
 
@@ -108,10 +119,32 @@ fn bare_machines_become_a_cluster_with_one_command() {
     machines.run(&page).success();
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
 
-    machines.run("MUSTER host rm --identity id H3").success();
-    assert!(!has_muster("h3"), "the program is gone");
+    // The context is connected to h1, which has the data of an app that is down.
+    let store = cluster.compose("store", STORE);
+    machines.run(&format!("cd {} && MUSTER up && MUSTER down", store.display())).success();
+    let refused = machines.run("MUSTER host rm --identity id H1");
+    assert!(refused.code == 1 && refused.stderr.contains("`store_data`"), "{refused:?}");
+    assert!(!machines.run("MUSTER nodes").success().contains("drain"), "nothing was changed");
+    machines.run("MUSTER host rm --identity id --force H1").success();
+    assert!(!has_muster("h1"), "the program is gone");
     assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
-    assert!(cluster.page("h1", PORT).is_some(), "the page answers from another host");
+    assert!(cluster.page("h2", PORT).is_some(), "the page answers from another host");
+
+    the_context_skips_a_removed_host(&machines);
+}
+
+fn the_context_skips_a_removed_host(machines: &Machines) {
+    let cluster = &machines.cluster;
+    let context = machines.run("MUSTER context show default").success();
+    assert_eq!(context.matches(":7400").count(), 2, "{context}");
+    let mut hosts = ["h2", "h3"];
+    hosts.sort_by_key(|host| context.find(&cluster.address(host)));
+    let [first, other] = hosts;
+    systemd::run(cluster, other, &["/usr/local/bin/muster", "node", "rm", "--force", first])
+        .success();
+    wait_for("the other host answers", SOON, || {
+        machines.run("MUSTER nodes --quiet").stdout.trim() == other
+    });
 }
 
 #[test]
