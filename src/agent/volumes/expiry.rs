@@ -22,7 +22,7 @@ const DISK_FULL_DELAY: Duration = Duration::from_secs(120);
 
 /// Deletes data when it is due, until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
-    // The host's `disk_full` is no reason to delete data: one image that does not fit sets it, even on another disk.
+    // Ignore the host's `disk_full`: one oversized image sets it, even on another disk.
     let mut room = Room::default();
     let mut full_since: Option<Instant> = None;
     loop {
@@ -30,18 +30,23 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
         let look =
             |core: &Core| core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
         let Ok(has_any) = cluster.core.look(look).await else { return };
-        let is_full = has_any
-            && volume_space(&*cluster.engine).await.is_some_and(|space| room.measured(space));
+        if !has_any {
+            // The disk is not measured meanwhile, so its last state would be stale.
+            (room, full_since) = (Room::default(), None);
+            continue;
+        }
+        let is_full =
+            volume_space(&*cluster.engine).await.is_some_and(|space| room.measured(space));
         full_since = is_full.then(|| full_since.unwrap_or_else(Instant::now));
         let is_full = full_since.is_some_and(|since| since.elapsed() >= DISK_FULL_DELAY);
-        if has_any && let Err(failure) = cluster.delete_due(is_full).await {
+        if let Err(failure) = cluster.delete_due(is_full).await {
             tracing::info!(reason = failure.reason, "cannot delete data that was set aside");
         }
     }
 }
 
 async fn volume_space(engine: &impl Engine) -> Option<Space> {
-    // This folder may be a disk of its own.
+    // This folder may be a separate mount.
     let folder = engine.info().await.ok()?.folder.join("volumes");
     if folder.is_relative() {
         return None;
