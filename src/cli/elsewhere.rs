@@ -95,6 +95,10 @@ impl Elsewhere {
         &self.name
     }
 
+    pub(super) fn client(self: &Arc<Self>) -> Client {
+        Client::elsewhere(Arc::clone(self) as Arc<dyn Connect>)
+    }
+
     /// Closes the connection.
     pub(super) async fn close(&self) {
         let remote = self.remote().take();
@@ -104,8 +108,8 @@ impl Elsewhere {
     }
 
     /// Connects to another member if this command is connected to `host`.
-    pub(super) async fn avoid(self: &Arc<Self>, host: &HostId) -> Result<(), CliError> {
-        let client = Client::elsewhere(Arc::clone(self) as Arc<dyn Connect>);
+    pub(super) async fn switch_away_from(self: &Arc<Self>, host: &HostId) -> Result<(), CliError> {
+        let client = self.client();
         let mut members = client.renew(&RenewRequest { certificate: false }).await?.members;
         if self.remote().as_ref().is_some_and(|remote| remote.host() != host) {
             return Ok(());
@@ -181,7 +185,7 @@ impl Elsewhere {
         if !certificate && now.0.abs_diff(kept.asked) < age.as_secs() {
             return Ok(());
         }
-        let client = Client::elsewhere(Arc::clone(self) as Arc<dyn Connect>);
+        let client = self.client();
         let request = RenewRequest { certificate };
         let renewal = tokio::time::timeout(REFRESH_LIMIT, client.renew(&request)).await;
         let late = |_| CliError::cluster("the members did not respond in time");

@@ -9,7 +9,7 @@ use super::elsewhere::Elsewhere;
 use super::errors::{CliError, Kind};
 use super::printer::{self, Level, Printer};
 use super::show;
-use crate::api::client::{Client, Connect};
+use crate::api::client::Client;
 
 /// The output, the cluster to use, and how to treat an interruption.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Context {
 
     pub(super) fn client(&self) -> Client {
         match &self.elsewhere {
-            Some(elsewhere) => Client::elsewhere(Arc::clone(elsewhere) as Arc<dyn Connect>),
+            Some(elsewhere) => elsewhere.client(),
             None => Client::new(&self.socket),
         }
     }

@@ -9,7 +9,7 @@ use clap::{ArgMatches, CommandFactory};
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
-use crate::api::client::{Client, ClientError, Connect};
+use crate::api::client::{Client, ClientError};
 use crate::cli::args::{ProjectArgs, ProjectRest};
 use crate::cli::contexts::Contexts;
 use crate::cli::elsewhere::{self, Said};
@@ -144,7 +144,7 @@ impl Known {
     fn client(&self) -> Option<Client> {
         let (socket, elsewhere) = elsewhere::chosen(self.said.clone()).ok()?;
         Some(match elsewhere {
-            Some(elsewhere) => Client::elsewhere(elsewhere as std::sync::Arc<dyn Connect>),
+            Some(elsewhere) => elsewhere.client(),
             None => Client::new(socket),
         })
     }

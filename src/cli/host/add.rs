@@ -13,7 +13,7 @@ use super::ssh::{Machine, Sockets, quoted};
 use super::steps::{Program, Step, Wanted, steps};
 use super::survey::{PROGRAM, Survey};
 use super::work::{self, Naming};
-use crate::api::client::{Client, ClientError, Connect};
+use crate::api::client::{Client, ClientError};
 use crate::api::{Liveness, OperatorToken, TokenRequest};
 use crate::cli::contexts::Contexts;
 use crate::cli::elsewhere::Elsewhere;
@@ -186,7 +186,7 @@ async fn add(
             match found(&candidates[index], &naming, &name, context).await {
                 Ok(elsewhere) => {
                     let elsewhere = created.insert(elsewhere);
-                    Some(Client::elsewhere(Arc::clone(elsewhere) as Arc<dyn Connect>))
+                    Some(elsewhere.client())
                 }
                 Err(error) => {
                     results[index] = Err(error);

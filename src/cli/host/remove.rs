@@ -104,14 +104,14 @@ async fn leave(
 ) -> Result<(), CliError> {
     // A host cannot remove itself.
     if let Some(elsewhere) = &context.elsewhere {
-        elsewhere.avoid(host).await?;
+        elsewhere.switch_away_from(host).await?;
     }
     let client = context.client();
     // The host is alive, which needs `force`.
     let request = |dry_run| RemoveRequest { host: host.to_string(), force: true, dry_run };
     let removal = client.remove_node(&request(true)).await?;
     if !args.force && !args.dry_run {
-        check_volumes(&removal, machine).await?;
+        ensure_no_app_data(&removal, machine).await?;
     }
     let change = HostChange {
         host: host.to_string(),
@@ -131,7 +131,8 @@ async fn leave(
     if let (Some(stays), false) = (end.stays.first(), args.force) {
         let words = format!("`{}` stays on `{}`: {}", stays.replica, plan.host, stays.reason);
         return Err(CliError::user(words).hint(format!(
-            "add `--force` to remove the host anyway, or undo the drain with `muster node activate {}`",
+            "move its data with `muster node drain --with-volumes {0}`, add `--force`, or undo the \
+             drain with `muster node activate {0}`",
             plan.host
         )));
     }
@@ -145,8 +146,8 @@ async fn leave(
     Ok(())
 }
 
-/// Refuses to remove a host with the data of an app, even if no replica uses it at the moment.
-async fn check_volumes(removal: &Removal, machine: &Machine) -> Result<(), CliError> {
+/// Refuses to remove a host that holds app data, even if no replica is using it.
+async fn ensure_no_app_data(removal: &Removal, machine: &Machine) -> Result<(), CliError> {
     let Removal { name, changes, .. } = removal;
     // The plan also lists volumes that have been deleted since.
     let existing = machine.run("docker volume ls --quiet").await?;

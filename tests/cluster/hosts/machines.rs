@@ -9,7 +9,7 @@ use std::time::Instant;
 use crate::hosts::systemd;
 use crate::support::{Cluster, Ended, MUSTER, PAGE, PORT, SOON, Visitors, released, wait_for};
 
-const STORE: &str = "services:
+const STATEFUL_APP: &str = "services:
   db:
     image: busybox:1
     command: sleep 1d
@@ -119,8 +119,14 @@ fn bare_machines_become_a_cluster_with_one_command() {
     machines.run(&page).success();
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
 
-    // The context is connected to h1, which has the data of an app that is down.
-    let store = cluster.compose("store", STORE);
+    machines.run("MUSTER host rm --identity id H3").success();
+    assert!(!has_muster("h3"), "the program is gone");
+    assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
+    assert!(cluster.page("h1", PORT).is_some(), "the page answers from another host");
+    machines.run("MUSTER host add --identity id H3").success();
+
+    // The context connects to h1, which still holds a volume after `down`.
+    let store = cluster.compose("store", STATEFUL_APP);
     machines.run(&format!("cd {} && MUSTER up && MUSTER down", store.display())).success();
     let refused = machines.run("MUSTER host rm --identity id H1");
     assert!(refused.code == 1 && refused.stderr.contains("`store_data`"), "{refused:?}");
