@@ -324,7 +324,7 @@ impl<E: Engine> Observer<E> {
         }
     }
 
-    /// Measures the free space on the disk with Docker's data folder, if it is visible to this agent.
+    /// Measures free space in Docker's data folder, if the agent can access it.
     async fn look_at_room(&mut self, refused: bool) {
         let folder = self.folder.clone();
         // A network file system may be slow.

@@ -110,7 +110,7 @@ impl Supervisor {
         self.keep_running_boxed(name, Box::new(move || Box::pin(start())));
     }
 
-    /// Like [`Supervisor::keep_running`], and passes a clone of `state` to each run.
+    /// Like [`Supervisor::keep_running`], but passes a clone of `state` to each run.
     pub fn keep_running_with<S, F>(&self, name: &'static str, state: &S, task: fn(S) -> F)
     where
         S: Clone + Send + 'static,

@@ -41,7 +41,7 @@ pub(super) struct Targets {
     /// Connections to replicas on the same network, by the name of their host.
     pub(super) replicas: BTreeMap<String, Vec<(Source, SocketAddr)>>,
     pub(super) peer: Option<Peer>,
-    /// A replica on this host that is waiting for a retry, and its error.
+    /// Name and error of a local replica in backoff.
     pub(super) failing: Option<(String, String)>,
 }
 

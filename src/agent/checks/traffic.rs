@@ -35,7 +35,7 @@ pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
     };
     let from_containers = async {
         if sources.is_empty() {
-            return Vec::from_iter(failing.map(none_ready));
+            return Vec::from_iter(failing.map(no_ready_replica));
         }
         let containers = Containers(processes::of_containers().await);
         if sources.iter().all(|source| containers.open(source, TcpSocket::new_v4).is_err()) {
@@ -56,7 +56,7 @@ fn unchecked(reason: &str) -> Finding {
     Finding::warning("containers", format!("not checked: {reason}"), remedy)
 }
 
-fn none_ready((replica, error): (String, String)) -> Finding {
+fn no_ready_replica((replica, error): (String, String)) -> Finding {
     let found = format!("not checked: no replica is ready, and `{replica}` fails: {error}");
     let remedy =
         "fix the error that `muster ps` shows, and check that `docker run` works on this host";

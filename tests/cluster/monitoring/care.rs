@@ -94,7 +94,7 @@ fn doctor_finds_and_fixes_limits_of_another_host(cluster: &Cluster) {
 }
 
 #[test]
-fn doctor_warns_about_a_host_on_which_no_container_starts() {
+fn doctor_warns_when_containers_cannot_start() {
     let cluster = Cluster::form(1);
     cluster.load("h1", &["busybox:1"]);
     let disk = ["mount", "-t", "tmpfs", "-o", "ro", "disk", "/var/lib/docker/containers"];

@@ -4,8 +4,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::support::{Cluster, LATER, SOON, wait_for};
 
-const DOCKER: &str = "/var/lib/docker";
-const VOLUMES: &str = "/var/lib/docker/volumes";
+const DOCKER_ROOT: &str = "/var/lib/docker";
+const VOLUMES_DIR: &str = "/var/lib/docker/volumes";
 
 fn mount_small_disks(cluster: &Cluster, host: &str, folders: &[&str]) {
     cluster.control(&["stop", host, "dockerd"]);
@@ -17,7 +17,7 @@ fn mount_small_disks(cluster: &Cluster, host: &str, folders: &[&str]) {
     cluster.control(&["boot", host]);
 }
 
-/// Creates a volume as if it had been set aside some days ago, and returns its name.
+/// Creates a set-aside volume backdated by `days`, and returns its name.
 fn set_aside(cluster: &Cluster, host: &str, reason: &str, days: i64) -> String {
     let at = Timestamp::now() - SignedDuration::from_hours(24 * days);
     let name = format!("shop_data.old-{}", at.strftime("%Y%m%d-%H%M%S"));
@@ -25,24 +25,24 @@ fn set_aside(cluster: &Cluster, host: &str, reason: &str, days: i64) -> String {
     cluster.docker(host, &["volume", "create", "--label=muster.app=muster.former", &key, &name])
 }
 
-fn fill(cluster: &Cluster, host: &str, folder: &str) {
+fn fill_disk(cluster: &Cluster, host: &str, folder: &str) {
     cluster.exec(host, &["fallocate", "-l", "96M", &format!("{folder}/large")]).success();
 }
 
 #[test]
-fn old_data_is_only_deleted_early_if_the_disk_with_the_volumes_is_full() {
+fn only_a_full_volume_disk_deletes_old_data_early() {
     let cluster = Cluster::bare(2);
     let exists = |host, name: &str| {
-        cluster.exec(host, &["test", "-d", &format!("{VOLUMES}/{name}")]).code == 0
+        cluster.exec(host, &["test", "-d", &format!("{VOLUMES_DIR}/{name}")]).code == 0
     };
-    // On h1, only the disk with the images is full.
-    mount_small_disks(&cluster, "h1", &[DOCKER, VOLUMES]);
+    // On h1, only the image disk is full.
+    mount_small_disks(&cluster, "h1", &[DOCKER_ROOT, VOLUMES_DIR]);
     let [expired, recent] = [8, 6].map(|days| set_aside(&cluster, "h1", "restored", days));
-    fill(&cluster, "h1", DOCKER);
-    mount_small_disks(&cluster, "h2", &[DOCKER]);
+    fill_disk(&cluster, "h1", DOCKER_ROOT);
+    mount_small_disks(&cluster, "h2", &[DOCKER_ROOT]);
     let last_copy = set_aside(&cluster, "h2", "host-lost", 5);
     let [older, newer] = [3, 2].map(|days| set_aside(&cluster, "h2", "restored", days));
-    fill(&cluster, "h2", &format!("{VOLUMES}/{older}/_data"));
+    fill_disk(&cluster, "h2", &format!("{VOLUMES_DIR}/{older}/_data"));
     // h1 starts first, so any deletion there is due before the one on h2.
     cluster.start_agent("h1");
     cluster.start_agent("h2");

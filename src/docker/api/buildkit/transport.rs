@@ -1,5 +1,5 @@
-//! Opens the connections of a build. Current engines accept gRPC on their socket, and tunnel the session through a call.
-//! Older ones upgrade requests to `/grpc` and `/session` instead.
+//! Connects to BuildKit. Newer engines serve gRPC directly on the socket, with the session tunnelled over a stream.
+//! Older engines need an HTTP upgrade on `/grpc` and `/session`.
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -13,12 +13,12 @@ use crate::api::hijack::{Hijacked, http2};
 use crate::api::session::{ApiVersion, Link};
 
 /// The version that deprecates `/grpc` and `/session`.
-const NATIVE_GRPC: ApiVersion = ApiVersion::minor(53);
-const SESSION: &str = "/moby.buildkit.v1.Control/Session";
+const NATIVE_GRPC_SINCE: ApiVersion = ApiVersion::minor(53);
+const SESSION_METHOD: &str = "/moby.buildkit.v1.Control/Session";
 /// Buffer size for each direction of a tunnelled session.
 const TUNNEL_BUFFER_SIZE: usize = 256 * 1024;
 
-/// A connection on which HTTP/2 has not begun yet.
+/// A raw connection, before the HTTP/2 handshake.
 pub(super) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
@@ -34,7 +34,7 @@ pub(super) async fn open(
     link: &Link,
     session_id: &str,
 ) -> Result<(SessionConnection, Box<dyn Connection>), EngineError> {
-    if link.session().await?.api >= NATIVE_GRPC {
+    if link.session().await?.api >= NATIVE_GRPC_SINCE {
         return Ok((SessionConnection::Tunnelled(dial(link).await?), Box::new(dial(link).await?)));
     }
     let action = "connect to BuildKit";
@@ -78,7 +78,7 @@ async fn tunnel(
     local: impl Connection,
 ) -> Result<(), Status> {
     let (client, connection) = h2::client::handshake(socket).await?;
-    let (response, mut outbox) = rpc::start(&client, SESSION, &headers(session_id)).await?;
+    let (response, mut outbox) = rpc::start(&client, SESSION_METHOD, &headers(session_id)).await?;
     let (mut reader, mut writer) = tokio::io::split(local);
     let send = async {
         loop {
