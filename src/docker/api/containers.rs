@@ -155,7 +155,7 @@ async fn make(
         Taken::Ended(id) => return Ok(id),
         Taken::Removed => {
             secrets.write(container)?;
-            create(link, container).await?
+            create(link, container).await.map_err(names::explain_conflict)?
         }
     };
     match complete(link, held, container, &id, starts).await {

@@ -69,3 +69,12 @@ pub(super) async fn existing(
     }
     Ok(None)
 }
+
+/// Explains a conflict over a name that no container has. Docker leaks the name of a container whose folder it could not
+/// create, and then advises removing that container.
+pub(super) fn explain_conflict(error: EngineError) -> EngineError {
+    let EngineError::Refused { action, status: 409, .. } = error else { return error };
+    let detail = "Docker reserves the name for a container that it has not finished creating; \
+                  if this persists, check Docker's disk and restart Docker";
+    EngineError::Refused { action, status: 409, detail: detail.to_owned() }
+}

@@ -99,10 +99,20 @@ fn doctor_warns_when_containers_cannot_start() {
     cluster.load("h1", &["busybox:1"]);
     let disk = ["mount", "-t", "tmpfs", "-o", "ro", "disk", "/var/lib/docker/containers"];
     cluster.exec("h1", &disk).success();
-    let folder = cluster.compose("shop", "services: { web: { image: 'busybox:1' } }");
+    let folder =
+        cluster.compose("shop", "services: { web: { image: 'busybox:1', command: sleep 600 } }");
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
-    wait_for("doctor reports Docker's error", SOON, || {
+    // In some Docker versions, the first failure leaks the container's name, which changes the error of the retries.
+    let failures = || cluster.output_of("h1", "agent").matches("failed to create").count();
+    wait_for("the agent retries", SOON, || failures() > 2);
+    wait_for("doctor points to the disk", SOON, || {
         let findings = cluster.muster("h1", &["doctor", "--json"]).stdout;
-        findings.contains("no replica is ready") && findings.contains("read-only file system")
+        let causes = ["read-only file system", "check Docker's disk and restart Docker"];
+        findings.contains("no replica is ready") && causes.iter().any(|one| findings.contains(one))
     });
+
+    cluster.control(&["stop", "h1", "dockerd"]);
+    cluster.exec("h1", &["umount", "/var/lib/docker/containers"]).success();
+    cluster.control(&["boot", "h1"]);
+    wait_for("the remedy works", LATER, || !cluster.docker("h1", &["ps", "--quiet"]).is_empty());
 }
