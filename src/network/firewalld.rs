@@ -19,8 +19,8 @@ pub(super) struct Zone {
 
 impl Zone {
     /// Adds the device to [`TRUSTED_ZONE`] if firewalld is running, unless it is already in another zone.
-    pub(super) async fn ensure(&mut self) -> Result<(), NetworkError> {
-        let generation = nft::generation();
+    pub(super) async fn ensure(&mut self, writer: &nft::Writer) -> Result<(), NetworkError> {
+        let generation = writer.generation();
         if generation.is_none() || generation != self.checked {
             if has_zone().await? == Some(false) {
                 program::run(PROGRAM, &[TRUSTED_ZONE, &format!("--add-interface={TUN}")], None)

@@ -45,9 +45,9 @@ impl Family {
     }
 
     /// Returns a number that changes with its rules. Legacy iptables has none.
-    fn generation(self) -> Option<u32> {
+    fn generation(self, writer: &nft::Writer) -> Option<u32> {
         let file = program::find(self.programs().0)?.canonicalize().ok()?;
-        file.ends_with("xtables-nft-multi").then(nft::generation)?
+        file.ends_with("xtables-nft-multi").then(|| writer.generation())?
     }
 
     async fn run(self, arguments: &[&str]) -> Result<String, NetworkError> {
@@ -69,12 +69,13 @@ impl Chains {
     /// Adds accept rules where another firewall would drop our packets.
     pub(super) async fn ensure(
         &mut self,
+        writer: &nft::Writer,
         intent: &NetworkIntent,
         family: Family,
     ) -> Result<(), NetworkError> {
         // Read the generation first, so that no later change is missed.
         let text = chains(intent, family);
-        let now = family.generation().map(|generation| (generation, text.clone()));
+        let now = family.generation(writer).map(|generation| (generation, text.clone()));
         if now.is_none() || now != self.checked {
             self.checked = None;
             self.repair(text, family).await?;

@@ -20,14 +20,30 @@ pub(super) const IPV6: [&str; 2] = ["ip6", "muster"];
 /// Table of Docker's nftables backend.
 const DOCKER_TABLE: &str = "table ip docker-bridges";
 
-/// Applies a script to one of our tables. Established connections keep their translation, which is stored in conntrack.
-pub(super) async fn apply(ruleset: &Ruleset) -> Result<(), NetworkError> {
-    program::run(PROGRAM, &["-f", "-"], Some(&ruleset.text)).await.map(|_| ())
+/// Applies our tables, and counts those transactions to tell them from the changes of other programs.
+#[derive(Debug, Default)]
+pub(super) struct Writer {
+    n_transactions: u32,
 }
 
-/// Returns a number that increases with every change to any table, or `None` if the kernel does not provide it. While
-/// it stays the same, no table has to be listed, which takes a tenth of a second with a thousand services.
-pub(super) fn generation() -> Option<u32> {
+impl Writer {
+    /// Applies a script to one of our tables. Established connections keep their translation, which is stored in
+    /// conntrack.
+    pub(super) async fn apply(&mut self, ruleset: &Ruleset) -> Result<(), NetworkError> {
+        program::run(PROGRAM, &["-f", "-"], Some(&ruleset.text)).await?;
+        self.n_transactions = self.n_transactions.wrapping_add(1);
+        Ok(())
+    }
+
+    /// Returns a number that changes with every transaction except those of [`Self::apply`]. While it stays the same, no
+    /// table has to be listed, which takes a tenth of a second with a thousand services.
+    pub(super) fn generation(&self) -> Option<u32> {
+        Some(kernel_generation()?.wrapping_sub(self.n_transactions))
+    }
+}
+
+/// Returns a number that every transaction increments, or `None` if the kernel does not provide it.
+fn kernel_generation() -> Option<u32> {
     /// nf_tables message type: subsystem, then get-generation.
     const GET_GENERATION: u16 = 0xa10;
     /// No family, version 0, no resource id.

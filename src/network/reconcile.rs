@@ -1,6 +1,7 @@
-//! Main loop: applies each new intent, and checks every two seconds whether the kernel's configuration is still
+//! Main loop: applies each new intent, and checks every second whether the kernel's configuration is still
 //! correct. A failed step is retried with backoff and does not block the others.
 
+mod rules;
 mod step;
 
 use std::collections::BTreeSet;
@@ -11,12 +12,13 @@ use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::rules::{InPlace, Rules};
 use self::step::{Attempt, Step};
 use super::device::{self, Link};
 use super::firewalld::Zone;
 use super::iptables::{Chains, Family};
 use super::netlink::with_handle;
-use super::nft::{self, Listing};
+use super::nft::{self, Writer};
 use super::published::{Holder, is_taken};
 use super::relay::Relays;
 use super::routes::Way;
@@ -85,6 +87,7 @@ struct Network {
     tunnels: Option<u16>,
     /// The last applied intent.
     last: Option<NetworkIntent>,
+    writer: Writer,
     table: Option<InPlace>,
     counting: Option<InPlace>,
     for_clients: Option<InPlace>,
@@ -142,24 +145,25 @@ impl Network {
         intent.published.retain(|item| !is_taken(&taken, item));
 
         let bridged = self.bridged().await;
-        let rules = Rules { table: &mut self.table };
+        let rules = Rules { writer: &mut self.writer, table: &mut self.table };
         let rules = self.rules.attempt(rules.ensure(ruleset(&intent, self.tunnels, bridged))).await;
         let rules_are_there = matches!(rules, Attempt::Done(_));
         self.keep(rules);
 
-        let counting = count(&mut self.counting, counters::table(intent.pool));
+        let counting = count(&mut self.writer, &mut self.counting, counters::table(intent.pool));
         let counting = self.counters.attempt(counting).await;
         self.keep(counting);
 
         let firewall = async {
-            let zone = if self.tunnels.is_some() { self.zone.ensure().await } else { Ok(()) };
-            self.chains.ensure(&intent, Family::Ipv4).await.and(zone)
+            let zone =
+                if self.tunnels.is_some() { self.zone.ensure(&self.writer).await } else { Ok(()) };
+            self.chains.ensure(&self.writer, &intent, Family::Ipv4).await.and(zone)
         };
         let firewall = self.firewall.attempt(firewall).await;
         self.keep(firewall);
 
         if self.tunnels.is_some() {
-            let rules = Rules { table: &mut self.for_clients };
+            let rules = Rules { writer: &mut self.writer, table: &mut self.for_clients };
             let wanted = clients::accept(&intent, &self.docker_bridges);
             let rules = self.clients.attempt(rules.ensure(wanted)).await;
             let are_there = matches!(rules, Attempt::Done(_)) && self.for_clients.is_some();
@@ -167,7 +171,7 @@ impl Network {
             self.keep(rules);
         }
 
-        let ipv6 = self.dual_stack.ensure(&intent, bridged, &self.docker_bridges);
+        let ipv6 = self.dual_stack.ensure(&mut self.writer, &intent, bridged, &self.docker_bridges);
         let ipv6 = self.ipv6.attempt(ipv6).await;
         self.keep(ipv6);
 
@@ -225,6 +229,7 @@ struct DualStack {
 impl DualStack {
     async fn ensure(
         &mut self,
+        writer: &mut Writer,
         intent: &NetworkIntent,
         bridged: Bridged,
         docker_bridges: &BTreeSet<String>,
@@ -239,8 +244,8 @@ impl DualStack {
         self.is_removed = false;
         // The rules come first, because they keep networks apart.
         let wanted = ipv6::rules::ruleset(intent, bridged, docker_bridges);
-        Rules { table: &mut self.table }.ensure(wanted).await?;
-        self.chains.ensure(intent, Family::Ipv6).await?;
+        Rules { writer, table: &mut self.table }.ensure(wanted).await?;
+        self.chains.ensure(writer, intent, Family::Ipv6).await?;
         ipv6::ensure(intent).await
     }
 }
@@ -329,56 +334,18 @@ async fn forget(intent: &NetworkIntent) -> Result<(), NetworkError> {
 }
 
 /// Starts to count connections.
-async fn count(table: &mut Option<InPlace>, wanted: Ruleset) -> Result<(), NetworkError> {
-    let added = (Rules { table }).ensure(wanted.clone()).await;
+async fn count(
+    writer: &mut Writer,
+    table: &mut Option<InPlace>,
+    wanted: Ruleset,
+) -> Result<(), NetworkError> {
+    let added = (Rules { writer, table }).ensure(wanted.clone()).await;
     if added.is_ok() && table.is_some() {
         return Ok(());
     }
     // Another version may have left incompatible sets, or rules that would count twice.
     nft::remove(wanted.table).await?;
-    Rules { table }.ensure(wanted).await
-}
-
-/// The applied rules.
-struct InPlace {
-    rules: Ruleset,
-    /// The table as listed by the kernel.
-    listing: Listing,
-    /// The generation of the ruleset at that time.
-    generation: Option<u32>,
-}
-
-/// The step that applies the table.
-struct Rules<'n> {
-    table: &'n mut Option<InPlace>,
-}
-
-impl Rules<'_> {
-    async fn ensure(self, wanted: Ruleset) -> Result<(), NetworkError> {
-        // Read the generation first, so that no later change is missed.
-        let generation = nft::generation();
-        if let Some(in_place) = self.table.as_mut()
-            && in_place.rules == wanted
-        {
-            if generation.is_some() && generation == in_place.generation {
-                return Ok(());
-            }
-            if nft::listing(wanted.table).await?.as_ref() == Some(&in_place.listing) {
-                in_place.generation = generation;
-                return Ok(());
-            }
-            tracing::info!("another program changed our rules; restoring them");
-        }
-        // Until the new rules are applied, the state is unknown.
-        *self.table = None;
-        nft::apply(&wanted).await?;
-        // If another program deleted rules in between, the listing is wrong, and the next round tries again.
-        let shown = nft::listing(wanted.table).await?;
-        let shown = shown.filter(|listing| listing.n_rules() == wanted.n_rules);
-        // Keep the earlier generation, so that the next round checks again.
-        *self.table = shown.map(|listing| InPlace { rules: wanted, listing, generation });
-        Ok(())
-    }
+    Rules { writer, table }.ensure(wanted).await
 }
 
 /// Problems reported by a successful step.

@@ -1,0 +1,48 @@
+//! Keeps one nftables table as wanted, and restores it after another program has changed it.
+
+use crate::NetworkError;
+use crate::nft::{self, Listing, Writer};
+use crate::table::Ruleset;
+
+/// The applied rules.
+pub(super) struct InPlace {
+    rules: Ruleset,
+    /// The table as listed by the kernel.
+    listing: Listing,
+    /// The generation of the ruleset at that time.
+    generation: Option<u32>,
+}
+
+/// The step that applies the table.
+pub(super) struct Rules<'n> {
+    pub(super) writer: &'n mut Writer,
+    pub(super) table: &'n mut Option<InPlace>,
+}
+
+impl Rules<'_> {
+    pub(super) async fn ensure(self, wanted: Ruleset) -> Result<(), NetworkError> {
+        // Read the generation first, so that no later change is missed.
+        let generation = self.writer.generation();
+        if let Some(in_place) = self.table.as_mut()
+            && in_place.rules == wanted
+        {
+            if generation.is_some() && generation == in_place.generation {
+                return Ok(());
+            }
+            if nft::listing(wanted.table).await?.as_ref() == Some(&in_place.listing) {
+                in_place.generation = generation;
+                return Ok(());
+            }
+            tracing::info!("another program changed our rules; restoring them");
+        }
+        // Until the new rules are applied, the state is unknown.
+        *self.table = None;
+        self.writer.apply(&wanted).await?;
+        // If another program deleted rules in between, the listing is wrong, and the next round tries again.
+        let shown = nft::listing(wanted.table).await?;
+        let shown = shown.filter(|listing| listing.n_rules() == wanted.n_rules);
+        // Keep the earlier generation, so that the next round notices a change made in between.
+        *self.table = shown.map(|listing| InPlace { rules: wanted, listing, generation });
+        Ok(())
+    }
+}
