@@ -83,7 +83,7 @@ pub(crate) fn find(path: &Path) -> io::Result<Option<Metadata>> {
 pub(crate) fn clear(path: &Path) -> io::Result<()> {
     match find(path)? {
         Some(found) if found.is_dir() => {
-            empty_folder(open_root(path)?)?;
+            empty_folder(path)?;
             fs::remove_dir(path)
         }
         Some(_) => fs::remove_file(path),
@@ -92,7 +92,12 @@ pub(crate) fn clear(path: &Path) -> io::Result<()> {
 }
 
 /// Deletes everything in a folder. [`fs::remove_dir_all`] would need a file descriptor for each level.
-fn empty_folder(mut folder: File) -> io::Result<()> {
+///
+/// # Errors
+///
+/// If an entry cannot be deleted, or a subfolder is moved meanwhile.
+pub fn empty_folder(path: &Path) -> io::Result<()> {
+    let mut folder = open_root(path)?;
     let identity = |folder: &File| folder.metadata().map(|found| (found.dev(), found.ino()));
     // For each folder above: its identity, the subfolder that is being emptied, and the remaining ones.
     let mut above = Vec::new();

@@ -34,6 +34,7 @@ mod wire;
 
 pub use below::{below, path_of};
 pub use copy::copy;
+pub use files::empty_folder;
 pub use journal::{Journal, apply};
 pub use pass::Pass;
 pub use receive::{Progress, receive};

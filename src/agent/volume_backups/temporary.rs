@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::copies::folder;
 use super::restic::APP;
+use crate::agent::volumes::blocking;
 use crate::docker::{CreateVolume, Engine};
 use crate::model::VolumeSpec;
 
@@ -55,9 +56,23 @@ pub(super) async fn remove_all<E: Engine>(engine: &E, kept: &BTreeSet<&str>) -> 
 
 /// If this fails, the next backup tries again.
 async fn remove<E: Engine>(engine: &E, name: &str) {
+    if let Err(reason) = empty(engine, name).await {
+        tracing::debug!(volume = name, reason, "cannot empty a temporary volume");
+    }
     if let Err(error) = engine.remove_volume(name).await {
         tracing::warn!(volume = name, %error, "cannot remove a temporary volume");
     }
+}
+
+/// Deletes the files of an unused volume. While Docker does that, it blocks access to all other volumes, which takes
+/// minutes for millions of files.
+async fn empty<E: Engine>(engine: &E, name: &str) -> Result<(), String> {
+    let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
+    if let Some(user) = users.first() {
+        return Err(format!("container `{user}` uses it"));
+    }
+    let folder = folder(engine, name).await?;
+    blocking(move || muster_sync::empty_folder(&folder)).await.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
