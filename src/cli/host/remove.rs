@@ -110,7 +110,7 @@ async fn leave(
     // The host is alive, which needs `force`.
     let request = |dry_run| RemoveRequest { host: host.to_string(), force: true, dry_run };
     let removal = client.remove_node(&request(true)).await?;
-    if !args.force && !args.dry_run {
+    if !args.force {
         ensure_no_app_data(&removal, machine).await?;
     }
     let change = HostChange {
