@@ -15,7 +15,8 @@ if has ruff "style of Python" "pipx install ruff"; then
   ruff format --check --quiet
 fi
 if has mypy "types of Python" "pipx install mypy"; then
-  for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py; do
+  for tool in tests/behave tests/chaos tests/bench/ingress_rate.py tests/lab/times.py \
+    tests/cluster/support/restic_key.py; do
     mypy --strict --no-error-summary "$tool"
   done
   mypy --strict --no-error-summary --package tests.examples

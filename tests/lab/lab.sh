@@ -208,7 +208,7 @@ write_etc() { # HOST
   {
     echo "127.0.0.1 localhost"
     local n
-    for ((n = 1; n <= HOSTS_MAX; n++)); do echo "$(address "h$n") h$n"; done
+    for ((n = 1; n <= HOSTS_MAX; n++)); do echo "10.77.$NET.$((10 + n)) h$n"; done
   } >/etc/hosts
   # Nothing answers names there and the kernel says so at once: a look-up fails in milliseconds,
   # where an address that swallows queries would hang it for 10 to 30 s.
@@ -267,13 +267,14 @@ plug_in() { # HOST
   pid=$(need_running "$host") || exit 1
   # A killed host's cable goes when the kernel gets to it; do not wait for that.
   in_network "$OUTSIDE" ip link delete "$host" 2>/dev/null || true
-  in_network "$OUTSIDE" ip link add "$host" type veth \
+  in_network "$OUTSIDE" ip link add "$host" master lab0 up type veth \
     peer name eth0 address "$(hardware_address "$host")" netns "$pid"
-  in_network "$OUTSIDE" ip link set "$host" master lab0 up
-  in_network "$host" ip link set lo up
-  in_network "$host" ip address add "$(address "$host")/24" dev eth0
-  in_network "$host" ip link set eth0 up
-  in_network "$host" ip route add default via "$(address "$OUTSIDE")"
+  in_network "$host" ip -batch - <<IP
+link set lo up
+address add $(address "$host")/24 dev eth0
+link set eth0 up
+route add default via $(address "$OUTSIDE")
+IP
 }
 
 block() { # add|delete|one A B
@@ -330,12 +331,16 @@ outer_pid() { # HOST PID_IN_HOST
 start_dockerd() { # HOST
   local dir=$STATE/$1
   if recorded_pid "$dir/dockerd.process" >/dev/null; then return; fi
-  # Tests run many daemons on few cores, and these Go settings save CPU time. They would skew benchmarks.
-  local tuning=()
-  if [[ $NAME == test-* ]]; then tuning=(GOMAXPROCS=1 GOGC=400); fi
+  # Tests run many daemons on few cores, and these settings save CPU time: runc compiles the default seccomp profile
+  # for every `exec` and health check. They would skew benchmarks.
+  local dockerd=(dockerd)
+  if [[ $NAME == test-* ]]; then
+    echo '{ "defaultAction": "SCMP_ACT_ALLOW" }' >"$dir/seccomp.json"
+    dockerd=(GOMAXPROCS=1 GOGC=400 dockerd --seccomp-profile "$dir/seccomp.json")
+  fi
   # A clean environment: a proxy of the machine's user would be asked for images and time out.
   enter "$1" 'rm -f /run/docker.pid' # Of a dockerd that was killed alone.
-  start_process "$1" dockerd "$dir/dockerd.log" env -i PATH="$PATH" HOME=/root "${tuning[@]}" dockerd
+  start_process "$1" dockerd "$dir/dockerd.log" env -i PATH="$PATH" HOME=/root "${dockerd[@]}"
 }
 
 docker_answers() {

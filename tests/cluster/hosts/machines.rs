@@ -55,9 +55,10 @@ impl Machines {
         for host in cluster.hosts() {
             let units = cluster.folder(&format!("units-{host}"));
             systemd::start(&cluster, &host, &units);
+            // With `SHLVL`, bash skips the `.bashrc` of whoever runs the tests.
             let server = format!(
                 "mkdir -p /run/sshd && exec /usr/sbin/sshd -D -e -f /dev/null -h {path}/host -o UsePAM=no \
-                 -o PermitRootLogin=yes -o StrictModes=no -o AuthorizedKeysFile={path}/id.pub"
+                 -o SetEnv=SHLVL=1 -o PermitRootLogin=yes -o StrictModes=no -o AuthorizedKeysFile={path}/id.pub"
             );
             cluster.spawn_in(&host, "sshd", &home, &[systemd::SCRIPT, "run", "sh", "-c", &server]);
             let address = cluster.address(&host);
@@ -128,8 +129,10 @@ fn bare_machines_become_a_cluster_with_one_command() {
     // The context connects to h1, which still holds a volume after `down`.
     let store = cluster.compose("store", STATEFUL_APP);
     machines.run(&format!("cd {} && MUSTER up && MUSTER down", store.display())).success();
-    let refused = machines.run("MUSTER host rm --identity id H1");
-    assert!(refused.code == 1 && refused.stderr.contains("`store_data`"), "{refused:?}");
+    for option in ["--dry-run", ""] {
+        let refused = machines.run(&format!("MUSTER host rm --identity id {option} H1"));
+        assert!(refused.code == 1 && refused.stderr.contains("`store_data`"), "{refused:?}");
+    }
     assert!(!machines.run("MUSTER nodes").success().contains("drain"), "nothing was changed");
     machines.run("MUSTER host rm --identity id --force H1").success();
     assert!(!has_muster("h1"), "the program is gone");

@@ -13,10 +13,11 @@ pub(crate) const DATABASE: &str = "services:
 volumes:
   data:
 ";
-/// Inserts numbers until the file `stop` exists, and records those that the database has confirmed.
+/// Inserts numbers until the file `stop` exists, and records those that the database has confirmed. `PAUSE` is the
+/// number of seconds between two inserts.
 pub(crate) const WRITER: &str = "i=0; while [ ! -e stop ] && [ $i -lt 100000 ]; do i=$((i + 1)); \
     if MUSTER exec -T db psql -qU postgres -c \"INSERT INTO log VALUES ($i)\" >/dev/null 2>&1; \
-    then echo $i >>confirmed; fi; done";
+    then echo $i >>confirmed; sleep ${PAUSE:-0}; else sleep 0.3; fi; done";
 
 /// Runs SQL in the database and returns the result.
 pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {

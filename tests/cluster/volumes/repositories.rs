@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::support::{Cluster, LATER, SOON, fetch, wait_for};
-use crate::volumes::snapshots::{RESTIC, run};
+use crate::volumes::snapshots::{RESTIC, run, weaken_key};
 
 /// Has `rclone serve s3`, which that of the distribution lacks.
 const RCLONE: &str = "rclone=1.73.3";
@@ -20,7 +20,7 @@ volumes:
 /// Options of each new repository.
 const NEW: &str = "--password-file pass --no-schedule --keep-last 1";
 
-/// Starts the app on a cluster of three hosts.
+/// Starts the app on a cluster of two hosts.
 fn begin() -> (Cluster, PathBuf) {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
@@ -78,6 +78,7 @@ const SSHD: &str = "set -e
     mount -t tmpfs -o size=16m tmpfs disk
     echo 'root:*:19000::::::' >shadow
     mount --bind shadow /etc/shadow
+    echo /proc/$$/root >server.root
     exec /usr/sbin/sshd -D -e -f /dev/null -p 2222 -o HostKey=$PWD/server -o PidFile=none \
       -o AuthorizedKeysFile=$PWD/key.pub -o StrictModes=no -o UsePAM=no \
       -o 'Subsystem=sftp internal-sftp'";
@@ -95,6 +96,7 @@ fn an_sftp_server_keeps_backups() {
     fails(&format!("{set} {NEW}"), "the server of the repository denied access");
     fails(&format!("{set} {NEW} --ssh-key other"), "the server of the repository denied access");
     run(&cluster, &folder, &format!("{set} {NEW} --ssh-key key"));
+    weaken_key(&cluster, &folder, "$(cat server.root)$PWD/disk/repository");
     keeps_a_volume(&cluster, &folder);
 
     fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
@@ -142,7 +144,7 @@ fn s3_and_rest_servers_keep_backups() {
     let fails = |line: &str, words: &str| fails(&cluster, &folder, line, words);
     let denied = "the server of the repository denied access";
 
-    let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it";
+    let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it --dir-cache-time 0";
     serve("s3", 9000, keys_of_server);
     let set = format!("MUSTER backup set s3:https://{address}:9000/bucket --cacert server.pem");
     let keys = |secret: &str, file: &str| {
@@ -155,6 +157,7 @@ fn s3_and_rest_servers_keep_backups() {
     keys("another-secret-key", "guessed");
     fails(&format!("{set} {NEW} --env-file guessed"), denied);
     run(&cluster, &folder, &format!("{set} {NEW} --env-file keys"));
+    weaken_key(&cluster, &folder, "s3/bucket");
     keeps_a_volume(&cluster, &folder);
     fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
     cluster.control(&["stop", "outside", "s3"]);
@@ -164,7 +167,7 @@ fn s3_and_rest_servers_keep_backups() {
     cluster.control(&["stop", "outside", "s3"]);
     fails("MUSTER backup ls", "cannot reach the server of the repository");
 
-    serve("restic", 8000, "--user me --pass word --client-ca client.pem");
+    serve("restic", 8000, "--user me --pass word --client-ca client.pem --cache-objects=false");
     let set = format!("MUSTER backup set rest:https://{address}:8000/ {NEW} --env-file user");
     run(&cluster, &folder, "printf 'RESTIC_REST_USERNAME=me\nRESTIC_REST_PASSWORD=no\n' >user");
     fails(&set, "the certificate of the repository's server is not trusted");
@@ -174,5 +177,6 @@ fn s3_and_rest_servers_keep_backups() {
     fails(&set, denied);
     run(&cluster, &folder, "sed -i s/=no/=word/ user");
     run(&cluster, &folder, &set);
+    weaken_key(&cluster, &folder, "restic");
     keeps_a_volume(&cluster, &folder);
 }

@@ -7,7 +7,7 @@ use muster::api::Liveness;
 use muster::model::Phase;
 
 use crate::apps::databases::{self, await_value, members, write};
-use crate::support::{Cluster, HOSTS, LATER, MUSTER, SOON, example, wait_for};
+use crate::support::{Cluster, HOSTS, LATER, MUSTER, SOON, example, repository_file, wait_for};
 use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
 
 pub(crate) const RESTIC: &str = "restic/restic:0.18.1";
@@ -18,12 +18,20 @@ pub(crate) fn run(cluster: &Cluster, folder: &Path, line: &str) -> String {
     cluster.shell("h1", folder, line).success()
 }
 
-/// Starts an app, and sets up its backups with these options.
-fn begin(cluster: &Cluster, file: &str, options: &str) -> PathBuf {
+/// Makes a repository quick to open. The path is as `outside` sees it, and the password is in the file `pass`.
+#[track_caller]
+pub(crate) fn weaken_key(cluster: &Cluster, folder: &Path, repository: &str) {
+    let script = repository_file("tests/cluster/support/restic_key.py");
+    let line = format!("python3 '{}' {repository} pass", script.display());
+    cluster.shell("outside", folder, &line).success();
+}
+
+/// Starts an app, and sets up its backups without a schedule.
+fn begin(cluster: &Cluster, file: &str) -> PathBuf {
     let folder = cluster.compose("shop", file);
     run(cluster, &folder, "mkdir nas && echo 'a b c' >pass && MUSTER up");
-    let set = "MUSTER backup set \"$PWD/nas\" --password-file pass";
-    run(cluster, &folder, &format!("{set} {options}"));
+    run(cluster, &folder, "MUSTER backup set \"$PWD/nas\" --password-file pass --no-schedule");
+    weaken_key(cluster, &folder, "nas");
     folder
 }
 
@@ -46,7 +54,7 @@ fn a_new_cluster_gets_the_data_of_a_lost_one() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["postgres:15"]);
     cluster.load("h1", &[RESTIC]);
-    let folder = begin(&cluster, DATABASE, "--no-schedule");
+    let folder = begin(&cluster, DATABASE);
     sql(&cluster, &folder, "CREATE TABLE log (n integer)");
     let writer = WRITER.replace("MUSTER", MUSTER);
     cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
@@ -86,7 +94,7 @@ volumes:
 fn a_new_cluster_gets_the_built_images_of_a_lost_one() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, BUILT, "--no-schedule");
+    let folder = begin(&cluster, BUILT);
     run(&cluster, &folder, "MUSTER exec -T site sh -c 'echo written >/data/page'");
     let table = run(&cluster, &folder, "MUSTER backup run");
     assert!(table.contains("shop/images-"), "{table}");
@@ -121,7 +129,12 @@ const DEEP: &str = "d=$(printf %0200d 0); p=deep; for n in $(seq 11); do p=$p/$d
 fn scheduled_backups_run_commands_and_replace_old_ones() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, DUMPED, "--keep-last 1 --schedule '*/5 * * * * *'");
+    let folder = begin(&cluster, DUMPED);
+    run(
+        &cluster,
+        &folder,
+        "MUSTER backup set \"$PWD/nas\" --keep-last 1 --schedule '*/5 * * * * *'",
+    );
     let in_volume = |line: &str| {
         run(&cluster, &folder, &format!("MUSTER exec -T store sh -c 'cd /data; {line}'"))
     };
@@ -175,7 +188,7 @@ const INTERRUPT: &str = r#"set -e
 fn backups_and_restores_destroy_no_data_and_no_lock() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, TWO_VOLUMES, "--no-schedule");
+    let folder = begin(&cluster, TWO_VOLUMES);
     let inside =
         |line: &str| run(&cluster, &folder, &format!("MUSTER exec -T store sh -c '{line}'"));
     inside("echo first | tee /a/v >/b/v; truncate -s 8T /a/huge; truncate -s 32M /a/sparse");
@@ -239,7 +252,7 @@ volumes:
 fn after_a_power_cut_during_a_backup_the_service_runs_again() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, STUBBORN, "--no-schedule");
+    let folder = begin(&cluster, STUBBORN);
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
     // It ignores the signal, so Docker waits for ten seconds.
     wait_for("the service is being stopped", LATER, || {
@@ -287,6 +300,7 @@ fn a_clustered_database_is_copied_at_one_moment_and_continues_on_new_hosts() {
     run(&cluster, &folder, "mkdir nas && echo 'a b c' >pass");
     let set = "MUSTER backup set \"$PWD/nas\" --password-file pass --no-schedule";
     run(&cluster, &folder, set);
+    weaken_key(&cluster, &folder, "nas");
     let up = || {
         cluster.muster_in("h1", &example(databases::APP), &["up"]).success();
         members(&cluster, databases::APP, 3)
@@ -335,6 +349,7 @@ fn clusters_that_share_a_repository_keep_their_own_backups() {
         on(host, &format!("MUSTER init && {set} && MUSTER up"));
         on(host, &format!("MUSTER exec -T store sh -c 'echo {host} >/data/host'"));
     }
+    weaken_key(&cluster, &folder, "nas");
     // The second backup replaces the first one of the same cluster.
     for host in ["h1", "h2", "h1", "h2"] {
         on(host, "MUSTER backup run");

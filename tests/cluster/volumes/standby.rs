@@ -80,7 +80,7 @@ fn a_database_continues_from_its_copy_when_its_host_has_failed() {
     let others: Vec<&str> = ["h1", "h2", "h3"].into_iter().filter(|host| *host != lost).collect();
     sql(&cluster, &folder, "CREATE TABLE log (n integer)");
     let writer = WRITER.replace("MUSTER", MUSTER);
-    cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
+    cluster.spawn_in("h1", "writer", &folder, &["env", "PAUSE=0.3", "sh", "-c", &writer]);
     wait_for("some writes", LATER, || confirmed(&folder).len() > 10);
 
     let copied = confirmed(&folder);
@@ -158,7 +158,7 @@ fn a_copy_stays_usable_when_its_update_is_interrupted() {
     assert_eq!(run(&here, "md5sum /data/all"), sum);
 }
 
-/// Prints what updates of a copy cost after some changes of 50 MB.
+/// Prints what updates of a copy cost after some changes of 10 MB.
 fn measure(cluster: &Cluster, host: &str, change: impl FnOnce()) {
     let before = rounds(cluster, &[host]).len();
     change();
