@@ -64,8 +64,11 @@ test-engines: images ## Run all cluster tests on Docker 28, and some on Docker 2
 	@$(call nextest,engine,tests/lab/engine.sh run 28-containerd)
 	@$(call nextest,engine,tests/lab/engine.sh run 26)
 
-test-machines: setup $(if $(MUSTER),,build) ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
-	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/debug/muster) &&) true
+test-machines: setup ## Follow the guides on Debian 13 with systemd: FIREWALLS="ufw firewalld"
+	@MUSTER_MACHINES_VIRTUAL=2 tests/lab/machines.sh image
+	@$(if $(MUSTER),,$(CARGO) build --release --locked)
+	@$(foreach firewall,$(FIREWALLS),tests/machines/run.sh $(firewall) $(or $(MUSTER),target/release/muster) &&) true
+	@MUSTER_MACHINES_VIRTUAL=2 tests/machines/run.sh ufw $(or $(MUSTER),target/release/muster) memory reboot
 
 # All parts run unless PART names one. FAULTS selects the first part, and STEPS replays a sequence instead.
 CHAOS = $(or $(PART),$(if $(STEPS),steps),$(if $(FAULTS),faults),faults cases orders)

@@ -59,9 +59,12 @@ TimeoutStartSec=120
 TimeoutStopSec=15
 LimitNOFILE=65536
 # Busy containers must not starve it, or other hosts would consider this one dead.
-# Within system.slice, it would compete with each of them, and MemoryLow would have no effect.
+# Within system.slice, it would compete with each of them, and its memory would not be protected.
 Slice=-.slice
+MemoryMin=64M
 MemoryLow=192M
+# Nice has no effect between cgroups once the CPU controller is enabled.
+CPUWeight=1000
 Nice=-10
 OOMScoreAdjust=-500
 {state}LockPersonality=yes
