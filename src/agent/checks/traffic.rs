@@ -98,7 +98,8 @@ impl Containers {
                 "container dns",
                 format!("`{}` cannot resolve names: {error}", source.replica),
                 format!(
-                    "let the host's firewall accept port 53 of {resolver} from the interfaces `mst*`"
+                    "let the host's firewall accept port 53 of {resolver} from the interfaces `mst*`; \
+                     if firewalld was started after Docker, restart Docker"
                 ),
             ),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::ssh::{Machine, Sockets};
 use super::survey::{PROGRAM, Survey};
-use crate::api::{HostChange, Removal, RemoveRequest};
+use crate::api::{Action, Change, HostChange, Removal, RemoveRequest};
 use crate::cli::apply::say_changes;
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, args, drain};
@@ -119,7 +119,14 @@ async fn leave(
         ..HostChange::default()
     };
     let plan = client.plan_host(&change).await?;
-    say_changes(&plan.changes, context);
+    let stays = plan.changes.iter().find(|change| change.action == Action::Stay);
+    if let (Some(Change { subject, reason, .. }), false) = (stays, args.force) {
+        let words = format!("`{subject}` cannot leave `{}`: {reason}", plan.host);
+        return Err(CliError::user(words).hint(
+            "move it to another host first, or see what would happen with `--force --dry-run`",
+        ));
+    }
+    say_changes(&combine(&plan.changes, removal.changes), context);
     drain::warn_of_lost_data(&plan, context);
     if args.dry_run {
         context.printer.say(&format!("host `{}` would be removed; nothing was changed", plan.host));
@@ -146,6 +153,13 @@ async fn leave(
     Ok(())
 }
 
+/// Returns the effects of the drain, followed by those of the removal on whatever the drain leaves behind.
+fn combine(drain: &[Change], mut removal: Vec<Change>) -> Vec<Change> {
+    let drained = drain.iter().filter(|change| change.action != Action::Stay);
+    removal.retain(|change| drained.clone().all(|other| other.subject != change.subject));
+    drained.cloned().chain(removal).collect()
+}
+
 /// Refuses to remove a host that holds app data, even if no replica is using it.
 async fn ensure_no_app_data(removal: &Removal, machine: &Machine) -> Result<(), CliError> {
     let Removal { name, changes, .. } = removal;
@@ -155,6 +169,7 @@ async fn ensure_no_app_data(removal: &Removal, machine: &Machine) -> Result<(), 
     let volume = volumes.find(|volume| existing.lines().any(|line| line == *volume));
     let Some(volume) = volume else { return Ok(()) };
     Err(CliError::user(format!("host `{name}` has the data of `{volume}`")).hint(format!(
-        "move it with `muster node drain --with-volumes {name}` while its app is up, or add `--force`"
+        "move it with `muster node drain --with-volumes {name}` while its app is up, or see what would \
+         happen with `--force --dry-run`"
     )))
 }

@@ -126,15 +126,7 @@ fn bare_machines_become_a_cluster_with_one_command() {
     assert!(cluster.page("h1", PORT).is_some(), "the page answers from another host");
     machines.run("MUSTER host add --identity id H3").success();
 
-    // The context connects to h1, which still holds a volume after `down`.
-    let store = cluster.compose("store", STATEFUL_APP);
-    machines.run(&format!("cd {} && MUSTER up && MUSTER down", store.display())).success();
-    for option in ["--dry-run", ""] {
-        let refused = machines.run(&format!("MUSTER host rm --identity id {option} H1"));
-        assert!(refused.code == 1 && refused.stderr.contains("`store_data`"), "{refused:?}");
-    }
-    assert!(!machines.run("MUSTER nodes").success().contains("drain"), "nothing was changed");
-    machines.run("MUSTER host rm --identity id --force H1").success();
+    remove_host_with_data(&machines);
     assert!(!has_muster("h1"), "the program is gone");
     assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
     assert!(cluster.page("h2", PORT).is_some(), "the page answers from another host");
@@ -257,4 +249,30 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
     for host in hosts {
         assert_eq!(run(host, "stat -c %s /usr/local/bin/muster"), new);
     }
+}
+
+/// Removes h1, which the context connects to. That takes `--force`, and the plan says what becomes of the data.
+fn remove_host_with_data(machines: &Machines) {
+    let up = |file: &str| {
+        let folder = machines.cluster.compose("store", file);
+        machines.run(&format!("cd {} && MUSTER up", folder.display())).success();
+    };
+    let remove = |options: &str| machines.run(&format!("MUSTER host rm -i id {options} H1"));
+    let assert_refused = |reason: &str| {
+        for refused in ["--dry-run", ""].map(remove) {
+            assert!(refused.code == 1 && refused.stderr.contains(reason), "{refused:?}");
+        }
+        assert!(!machines.run("MUSTER nodes").success().contains("drain"), "nothing was changed");
+    };
+    // Without the volume, its constraint still ties it to h1.
+    up(&STATEFUL_APP.replace("'data:/data'", ""));
+    assert_refused("`store/db/1` cannot leave");
+
+    up(STATEFUL_APP);
+    let plan = remove("--force --dry-run").stderr;
+    assert!(plan.contains("starts with an empty volume") && !plan.contains("stay "), "{plan}");
+    machines.run("MUSTER -p store down").success();
+    assert_refused("`store_data`");
+    let removed = remove("--force");
+    assert!(removed.code == 0 && removed.stderr.contains("volume store_data"), "{removed:?}");
 }
