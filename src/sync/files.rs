@@ -95,8 +95,11 @@ pub(crate) fn clear(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 ///
-/// If an entry cannot be deleted, or a subfolder is moved meanwhile.
+/// If the path is a symbolic link, an entry cannot be deleted, or a subfolder is moved meanwhile.
 pub fn empty_folder(path: &Path) -> io::Result<()> {
+    if path.is_symlink() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
     let mut folder = open_root(path)?;
     let identity = |folder: &File| folder.metadata().map(|found| (found.dev(), found.ino()));
     // For each folder above: its identity, the subfolder that is being emptied, and the remaining ones.
@@ -131,4 +134,21 @@ fn remove_files(folder: &File) -> io::Result<Vec<OsString>> {
         }
     }
     Ok(subfolders)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn emptying_a_folder_follows_no_symlink() {
+        let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (link, photo) = (folder.path().join("link"), outside.path().join("photo"));
+        fs::write(&photo, "").unwrap();
+        std::os::unix::fs::symlink(outside.path(), &link).unwrap();
+        empty_folder(&link).unwrap_err();
+        empty_folder(folder.path()).unwrap();
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert!(photo.exists());
+    }
 }

@@ -64,8 +64,8 @@ async fn remove<E: Engine>(engine: &E, name: &str) {
     }
 }
 
-/// Deletes the files of an unused volume. While Docker does that, it blocks access to all other volumes, which takes
-/// minutes for millions of files.
+/// Deletes the files of an unused volume. Docker would lock all other volumes while it deletes them, which takes minutes
+/// for millions of files.
 async fn empty<E: Engine>(engine: &E, name: &str) -> Result<(), String> {
     let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
     if let Some(user) = users.first() {
