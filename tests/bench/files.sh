@@ -33,15 +33,28 @@ restic_peak_mb() { # HOST PID
     END { if (!peak) exit 1; printf "%.1f", peak / 1024 }'
 }
 
+# Backs up to a new repository, with these variables for restic.
+measure_backup() { # LABEL [VARIABLE=VALUE…]
+  local backup restic repository
+  repository=$(mktemp -d "$WORK/backups.XXXXXX")
+  printf '%s\n' "${@:2}" >"$WORK/restic.env"
+  run_muster backup set "$repository" --password-file "$WORK/password" --env-file "$WORK/restic.env"
+  run_muster backup run &
+  backup=$!
+  restic=$(restic_peak_mb h2 "$backup") || fail "restic did not run on h2"
+  wait "$backup"
+  figure "backing them up, restic peak RSS, $1" "$restic" target 150 MB
+}
+
 bench_files() {
-  local host backup restic files=$((FOLDERS * FILES_PER_FOLDER))
+  local host files=$((FOLDERS * FILES_PER_FOLDER))
   with_muster || return 0
   lab up 2
   for host in h1 h2; do "$LAB_SCRIPTS/images.sh" load "$host" "$IMAGE" restic/restic:0.18.1; done
   form_cluster 2 "$WORK" || fail "no cluster: $(tail -n 3 "$WORK"/h*.log)"
   lab exec h1 docker volume create shop_data >/dev/null
   write_files h1
-  mkdir -p "$WORK/shop" "$WORK/backups"
+  mkdir -p "$WORK/shop"
   cat >"$WORK/shop/compose.yaml" <<YAML
 services:
   photos: { image: '$IMAGE', command: sleep infinity, stop_signal: SIGKILL, volumes: ['data:/data'] }
@@ -54,11 +67,8 @@ YAML
   figure "moving $files files, agent peak RSS" "$(agents_peak_mb)" target 150 MB
 
   echo benchmark >"$WORK/password"
-  run_muster backup set "$WORK/backups" --password-file "$WORK/password"
-  run_muster backup run &
-  backup=$!
-  restic=$(restic_peak_mb h2 "$backup") || fail "restic did not run on h2"
-  wait "$backup"
-  figure "after backing them up, agent peak RSS" "$(agents_peak_mb)" target 150 MB
-  figure "backing them up, restic peak RSS" "$restic" target 150 MB
+  measure_backup "low-memory settings" \
+    GOGC=10 GOMAXPROCS=1 GOMEMLIMIT=90MiB RESTIC_COMPRESSION=off RESTIC_PACK_SIZE=4
+  measure_backup "default settings"
+  figure "after the backups, agent peak RSS" "$(agents_peak_mb)" target 150 MB
 }
