@@ -2,7 +2,6 @@
 //! and engines that hang or die, cuts and partitions, full disks, while `up` and `ps` are used.
 //! A test is named after its rows.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -328,14 +327,10 @@ fn row_44_agents_are_replaced_one_by_one_during_an_update() {
 #[test]
 fn row_46_a_command_that_is_killed_leaves_all_or_nothing() {
     let cluster = page();
-    for (round, millis) in [0_u64, 20, 60, 150].into_iter().enumerate() {
-        let name = format!("down{round}");
-        let command = [MUSTER, "down", "-p", "page"];
-        cluster.spawn_in("h2", &name, Path::new("/"), &command);
-        std::thread::sleep(Duration::from_millis(millis));
-        if cluster.is_running("h2", &name) {
-            cluster.control(&["stop", "h2", &name, "KILL"]);
-        }
+    for seconds in ["0.02", "0.06", "0.12", "0.25"] {
+        let kill = ["timeout", "--foreground", "--preserve-status", "--signal=KILL", seconds];
+        let ended = cluster.exec("h2", &[&kill[..], &[MUSTER, "down", "-p", "page"]].concat());
+        assert!(matches!(ended.code, 0 | 137), "it finishes or is killed: {ended:?}");
         // Either it was asked for, and is carried out, or it was not.
         wait_for("all six run, or none", LATER, || {
             let detail = cluster.ps("h1", "page");
