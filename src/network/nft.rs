@@ -20,7 +20,7 @@ pub(super) const IPV6: [&str; 2] = ["ip6", "muster"];
 /// Table of Docker's nftables backend.
 const DOCKER_TABLE: &str = "table ip docker-bridges";
 
-/// Applies our tables, and counts those transactions to tell them from the changes of other programs.
+/// Applies our tables, and counts those transactions to distinguish them from external changes.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     n_transactions: u32,
@@ -35,8 +35,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns a number that changes with every transaction except those of [`Self::apply`]. While it stays the same, no
-    /// table has to be listed, which takes a tenth of a second with a thousand services.
+    /// Returns the kernel's generation ID minus our own transactions. If it is unchanged, callers can skip `nft list`,
+    /// which takes 100 ms with 1000 services.
     pub(super) fn generation(&self) -> Option<u32> {
         Some(kernel_generation()?.wrapping_sub(self.n_transactions))
     }

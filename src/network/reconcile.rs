@@ -12,7 +12,7 @@ use rtnetlink::{Handle, IpVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::rules::{InPlace, Rules};
+use self::rules::{AppliedTable, Rules};
 use self::step::{Attempt, Step};
 use super::device::{self, Link};
 use super::firewalld::Zone;
@@ -88,9 +88,9 @@ struct Network {
     /// The last applied intent.
     last: Option<NetworkIntent>,
     writer: Writer,
-    table: Option<InPlace>,
-    counting: Option<InPlace>,
-    for_clients: Option<InPlace>,
+    table: Option<AppliedTable>,
+    counting: Option<AppliedTable>,
+    for_clients: Option<AppliedTable>,
     /// Addresses of this host outside the pool, while it accepts packets of other hosts' clients.
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
     /// Bridges for containers that muster does not manage.
@@ -150,7 +150,8 @@ impl Network {
         let rules_are_there = matches!(rules, Attempt::Done(_));
         self.keep(rules);
 
-        let counting = count(&mut self.writer, &mut self.counting, counters::table(intent.pool));
+        let counting =
+            ensure_counters(&mut self.writer, &mut self.counting, counters::table(intent.pool));
         let counting = self.counters.attempt(counting).await;
         self.keep(counting);
 
@@ -220,7 +221,7 @@ impl Network {
 /// State of the IPv6 setup.
 #[derive(Default)]
 struct DualStack {
-    table: Option<InPlace>,
+    table: Option<AppliedTable>,
     chains: Chains,
     /// Whether it is known that nothing is set up.
     is_removed: bool,
@@ -334,9 +335,9 @@ async fn forget(intent: &NetworkIntent) -> Result<(), NetworkError> {
 }
 
 /// Starts to count connections.
-async fn count(
+async fn ensure_counters(
     writer: &mut Writer,
-    table: &mut Option<InPlace>,
+    table: &mut Option<AppliedTable>,
     wanted: Ruleset,
 ) -> Result<(), NetworkError> {
     let added = (Rules { writer, table }).ensure(wanted.clone()).await;

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn emptying_a_folder_follows_no_symlink() {
+    fn empty_folder_does_not_follow_symlinks() {
         let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (link, photo) = (folder.path().join("link"), outside.path().join("photo"));
         fs::write(&photo, "").unwrap();

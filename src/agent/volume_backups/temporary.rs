@@ -56,7 +56,7 @@ pub(super) async fn remove_all<E: Engine>(engine: &E, kept: &BTreeSet<&str>) -> 
 
 /// If this fails, the next backup tries again.
 async fn remove<E: Engine>(engine: &E, name: &str) {
-    if let Err(reason) = empty(engine, name).await {
+    if let Err(reason) = delete_contents(engine, name).await {
         tracing::debug!(volume = name, reason, "cannot empty a temporary volume");
     }
     if let Err(error) = engine.remove_volume(name).await {
@@ -66,7 +66,7 @@ async fn remove<E: Engine>(engine: &E, name: &str) {
 
 /// Deletes the files of an unused volume. Docker would lock all other volumes while it deletes them, which takes minutes
 /// for millions of files.
-async fn empty<E: Engine>(engine: &E, name: &str) -> Result<(), String> {
+async fn delete_contents<E: Engine>(engine: &E, name: &str) -> Result<(), String> {
     let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
     if let Some(user) = users.first() {
         return Err(format!("container `{user}` uses it"));

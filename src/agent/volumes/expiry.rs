@@ -31,7 +31,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
             |core: &Core| core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
         let Ok(has_any) = cluster.core.look(look).await else { return };
         if !has_any {
-            // The disk is not measured meanwhile, so its last state would be stale.
+            // Disk usage is not polled while idle, so drop the stale state.
             (room, full_since) = (Room::default(), None);
             continue;
         }

@@ -126,7 +126,7 @@ async fn leave(
             "move it to another host first, or see what would happen with `--force --dry-run`",
         ));
     }
-    say_changes(&combine(&plan.changes, removal.changes), context);
+    say_changes(&merge_plans(&plan.changes, removal.changes), context);
     drain::warn_of_lost_data(&plan, context);
     if args.dry_run {
         context.printer.say(&format!("host `{}` would be removed; nothing was changed", plan.host));
@@ -153,8 +153,8 @@ async fn leave(
     Ok(())
 }
 
-/// Returns the effects of the drain, followed by those of the removal on whatever the drain leaves behind.
-fn combine(drain: &[Change], mut removal: Vec<Change>) -> Vec<Change> {
+/// Merges the drain and removal plans. For replicas that cannot be drained, the removal plan wins.
+fn merge_plans(drain: &[Change], mut removal: Vec<Change>) -> Vec<Change> {
     let drained = drain.iter().filter(|change| change.action != Action::Stay);
     removal.retain(|change| drained.clone().all(|other| other.subject != change.subject));
     drained.cloned().chain(removal).collect()

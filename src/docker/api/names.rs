@@ -70,8 +70,8 @@ pub(super) async fn existing(
     Ok(None)
 }
 
-/// Explains a conflict over a name that no container has. Docker leaks the name of a container whose folder it could not
-/// create, and then advises removing that container.
+/// Rewrites the error for a leaked container name. If Docker fails to create a container's folder, it keeps the name
+/// reserved and tells the user to remove a container that does not exist.
 pub(super) fn explain_conflict(error: EngineError) -> EngineError {
     let EngineError::Refused { action, status: 409, .. } = error else { return error };
     let detail = "Docker reserves the name for a container that it has not finished creating; \

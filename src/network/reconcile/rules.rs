@@ -1,11 +1,11 @@
-//! Keeps one nftables table as wanted, and restores it after another program has changed it.
+//! Reconciles one nftables table, reverting external changes.
 
 use crate::NetworkError;
 use crate::nft::{self, Listing, Writer};
 use crate::table::Ruleset;
 
 /// The applied rules.
-pub(super) struct InPlace {
+pub(super) struct AppliedTable {
     rules: Ruleset,
     /// The table as listed by the kernel.
     listing: Listing,
@@ -16,21 +16,21 @@ pub(super) struct InPlace {
 /// The step that applies the table.
 pub(super) struct Rules<'n> {
     pub(super) writer: &'n mut Writer,
-    pub(super) table: &'n mut Option<InPlace>,
+    pub(super) table: &'n mut Option<AppliedTable>,
 }
 
 impl Rules<'_> {
     pub(super) async fn ensure(self, wanted: Ruleset) -> Result<(), NetworkError> {
         // Read the generation first, so that no later change is missed.
         let generation = self.writer.generation();
-        if let Some(in_place) = self.table.as_mut()
-            && in_place.rules == wanted
+        if let Some(applied) = self.table.as_mut()
+            && applied.rules == wanted
         {
-            if generation.is_some() && generation == in_place.generation {
+            if generation.is_some() && generation == applied.generation {
                 return Ok(());
             }
-            if nft::listing(wanted.table).await?.as_ref() == Some(&in_place.listing) {
-                in_place.generation = generation;
+            if nft::listing(wanted.table).await?.as_ref() == Some(&applied.listing) {
+                applied.generation = generation;
                 return Ok(());
             }
             tracing::info!("another program changed our rules; restoring them");
@@ -42,7 +42,7 @@ impl Rules<'_> {
         let shown = nft::listing(wanted.table).await?;
         let shown = shown.filter(|listing| listing.n_rules() == wanted.n_rules);
         // Keep the earlier generation, so that the next round notices a change made in between.
-        *self.table = shown.map(|listing| InPlace { rules: wanted, listing, generation });
+        *self.table = shown.map(|listing| AppliedTable { rules: wanted, listing, generation });
         Ok(())
     }
 }

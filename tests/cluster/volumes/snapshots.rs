@@ -18,7 +18,7 @@ pub(crate) fn run(cluster: &Cluster, folder: &Path, line: &str) -> String {
     cluster.shell("h1", folder, line).success()
 }
 
-/// Makes a repository quick to open. The path is as `outside` sees it, and the password is in the file `pass`.
+/// Lowers the scrypt cost of a repository's key. Runs on `outside`, and reads the password from `pass`.
 #[track_caller]
 pub(crate) fn weaken_key(cluster: &Cluster, folder: &Path, repository: &str) {
     let script = repository_file("tests/cluster/support/restic_key.py");
