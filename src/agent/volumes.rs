@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tokio_util::io::SyncIoBridge;
 
 use self::aside::{Reason, set_aside};
-use self::size::allocated;
+use self::size::disk_usage;
 use self::starts::Starts;
 use super::core_handle::CoreHandle;
 use super::progress::Progress;
@@ -153,8 +153,9 @@ impl<E: Engine> Mover<E> {
             return Err(format!("container `{user}` uses volume `{name}` on this host").into());
         }
         let folder = find(&*self.engine, name).await?.folder;
-        let is_short =
-            move || Ok(space_of(&folder).is_some_and(|space| space.free < allocated(&folder)));
+        let is_short = move || {
+            Ok(space_of(&folder).is_some_and(|space| space.free < disk_usage(&folder).bytes))
+        };
         if blocking(is_short).await.map_err(|error| failed(&error))? {
             return Err(format!(
                 "this host has no space to keep its old copy of `{name}`; remove that with `muster \

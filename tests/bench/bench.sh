@@ -18,7 +18,6 @@ source "$HERE/updates.sh"
 source "$HERE/transfers.sh"
 source "$HERE/adopt.sh"
 source "$HERE/moves.sh"
-source "$HERE/files.sh"
 source "$HERE/web.sh"
 source "$HERE/visits.sh"
 source "$HERE/wan.sh"
@@ -35,7 +34,7 @@ usage() {
   cat >&2 <<'USAGE'
 usage: bench.sh [FIGURE…]       figures: start failover memory redeploy config large bombs dns
                                 overlay wan idle services leaving plans export images adopt moves
-                                files examples web visits dashboard install deaths build updates (all of these; the
+                                examples web visits dashboard install deaths build updates (all of these; the
                                 last two take ten to fifteen minutes each), soak (half an hour),
                 previous (beside an earlier version)
 environment:
@@ -477,9 +476,9 @@ run_group() { # NAME
 
 main() {
   local name wanted prepared=
-  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves files examples web visits dashboard install deaths build updates); fi
+  if (($#)); then wanted=("$@"); else wanted=(start failover memory redeploy config large bombs dns overlay wan idle services leaving plans export images adopt moves examples web visits dashboard install deaths build updates); fi
   for name in "${wanted[@]}"; do
-    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|files|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
+    [[ $name =~ ^(start|failover|memory|redeploy|config|large|bombs|dns|overlay|wan|idle|services|leaving|plans|export|images|adopt|moves|examples|web|visits|dashboard|install|deaths|build|updates|soak|previous)$ ]] || usage
   done
   if with_muster && [[ ! -x $MUSTER ]]; then fail "no $MUSTER; \`make bench\` builds it"; fi
   trap finish EXIT

@@ -8,6 +8,7 @@ source "$HERE/../lab/lib.sh"
 readonly HERE FIREWALL=${1:?usage: run.sh ufw|firewalld PROGRAM [PART…]}
 PROGRAM=$(realpath "${2:?usage: run.sh ufw|firewalld PROGRAM [PART…]}")
 readonly PROGRAM NET=10.88.1 MACHINES=(1 2 3)
+source "$HERE/files.sh"
 WORK=$(mktemp -d)
 export MUSTER_MACHINES_NAME=tour-$FIREWALL${MUSTER_MACHINES_VIRTUAL:+-virtual}
 
@@ -83,7 +84,7 @@ reload_firewall() { # N
 
 prepare() { # N
   local images=(busybox:1)
-  if [[ " ${parts[*]} " == *" data "* ]]; then images+=(restic/restic:0.18.1); fi
+  if [[ " ${parts[*]} " == *" data "* || " ${parts[*]} " == *" files "* ]]; then images+=(restic/restic:0.18.1); fi
   enable_firewall "$1" &&
     "$LAB_SCRIPTS/images.sh" save "${images[@]}" | on "$1" docker load &&
     on "$1" 'mkdir /tmp/shared && echo shared >/tmp/shared/file' &&

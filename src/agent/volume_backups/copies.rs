@@ -18,7 +18,7 @@ use rustix::fs::syncfs;
 use super::temporary::Temporary;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::volumes::size::allocated;
+use crate::agent::volumes::size::disk_usage;
 use crate::agent::volumes::{STOP, await_others, blocking};
 use crate::docker::Engine;
 use crate::doctor::space_of;
@@ -111,7 +111,7 @@ impl<E: Engine> Cluster<E> {
 /// Checks that the copies fit on the disk.
 async fn check_room(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
     let measure = move || {
-        let needed: u64 = folders.iter().map(|(from, _)| allocated(from)).sum();
+        let needed: u64 = folders.iter().map(|(from, _)| disk_usage(from).bytes).sum();
         Ok((needed, folders.first().and_then(|(_, to)| space_of(to))))
     };
     let (needed, space) = blocking(measure).await.map_err(|error| error.to_string())?;
@@ -175,7 +175,8 @@ mod tests {
         std::fs::hard_link(path("inner/data"), path("inner/same")).unwrap();
         std::os::unix::fs::symlink(path("inner"), path("link")).unwrap();
         File::create(path("sparse")).unwrap().set_len(200 << 30).unwrap();
-        assert_eq!(allocated(root.path()) >> 20, 1);
+        let usage = disk_usage(root.path());
+        assert_eq!((usage.bytes >> 20, usage.n_entries), (1, 5));
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@
 mod errors;
 mod files;
 mod locks;
+mod memory;
 mod output;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use self::output::{Ended, Output, Summary};
 use super::settings::{missing, read};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
+use crate::agent::volumes::size::DiskUsage;
 use crate::api::ApiError;
 use crate::docker::{Console, CreateContainer, Engine, Said};
 use crate::logic::volume_backup::Source;
@@ -66,6 +68,8 @@ struct Call {
     /// Docker name of a volume, and where it is mounted.
     volume: Option<(String, String)>,
     read_only: bool,
+    /// Size of the volume to back up, which decides restic's memory settings.
+    usage: DiskUsage,
     /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
     is_quick: bool,
     /// Describes the call to users. Only set by callers that hold [`Cluster::backing_up`].
@@ -160,6 +164,7 @@ impl<'r, E: Engine> Restic<'r, E> {
         call.arguments.extend(["--".to_owned(), path.clone()]);
         call.volume = Some((from.to_owned(), path));
         call.read_only = true;
+        call.usage = memory::measure(&*self.agent.engine, from).await;
         call.doing = Some(format!("uploading volume `{name}`"));
         let ended = self.run_to_end(&call).await?;
         let saved = Summary::of(&ended.output).ok_or_else(|| ended.error())?;
@@ -331,19 +336,15 @@ impl<'r, E: Engine> Restic<'r, E> {
         let mounts = [bind(&self.cache().to_string_lossy(), CACHE, true)].into_iter();
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
         let script = format!(". {VARIABLES} && exec restic \"$@\"");
+        let environment = [("RESTIC_CACHE_DIR", CACHE), ("RESTIC_PROGRESS_FPS", "0.5")];
+        let environment = environment.iter().chain(memory::variables(call.usage));
         let spec = ContainerSpec {
             image: settings.image.clone(),
             // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees none.
             hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
             entrypoint: Some(words(&["/bin/sh", "-c", &script, "restic"])),
             command: Some(call.arguments.clone()),
-            environment: BTreeMap::from([
-                ("RESTIC_CACHE_DIR".to_owned(), CACHE.to_owned()),
-                // More frequent garbage collection, because restic's memory grows with the number of files.
-                ("GOGC".to_owned(), "20".to_owned()),
-                // Status lines per second.
-                ("RESTIC_PROGRESS_FPS".to_owned(), "0.5".to_owned()),
-            ]),
+            environment: environment.map(|&(name, value)| (name.into(), value.into())).collect(),
             mounts: mounts.chain(repository).chain(volume).collect(),
             files: files(settings),
             health: Some(HealthSpec { test: Some(words(&["NONE"])), ..HealthSpec::default() }),

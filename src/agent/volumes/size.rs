@@ -10,15 +10,23 @@ use muster_sync::{below, path_of};
 /// Unit of `st_blocks` in bytes.
 const BLOCK: u64 = 512;
 
-/// Estimates the bytes that the files in a folder occupy. Docker's sizes would include holes. Skips what it cannot read,
-/// which the copy reports.
-pub(in crate::agent) fn allocated(root: &Path) -> u64 {
+/// The space and inodes that the contents of a folder occupy.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::agent) struct DiskUsage {
+    /// Allocated bytes, without holes.
+    pub(in crate::agent) bytes: u64,
+    /// Number of files, links and folders.
+    pub(in crate::agent) n_entries: u64,
+}
+
+/// Measures a folder. Docker's sizes would include holes. Skips what it cannot read, which the copy reports.
+pub(in crate::agent) fn disk_usage(root: &Path) -> DiskUsage {
     // Through open folders, because a path may be too long, and a container may replace a part of it with a link.
     let list = |folder: io::Result<File>| {
         let folder = folder.ok()?;
         Some((std::fs::read_dir(path_of(&folder)).ok()?, folder))
     };
-    let (mut open, mut total) = (Vec::from_iter(list(File::open(root))), 0);
+    let (mut open, mut total) = (Vec::from_iter(list(File::open(root))), DiskUsage::default());
     while let Some((entries, folder)) = open.last_mut() {
         let Some(Ok(entry)) = entries.next() else {
             open.pop();
@@ -27,7 +35,8 @@ pub(in crate::agent) fn allocated(root: &Path) -> u64 {
         let Ok(found) = entry.metadata() else { continue };
         // Each hard link to a file counts for a share of it.
         let n_links = if found.is_dir() { 1 } else { found.nlink().max(1) };
-        total += found.blocks() * BLOCK / n_links;
+        total.bytes += found.blocks() * BLOCK / n_links;
+        total.n_entries += 1;
         if found.is_dir() {
             let inner = list(below(folder, entry.file_name().as_ref()));
             open.extend(inner);
