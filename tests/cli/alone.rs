@@ -128,7 +128,7 @@ fn a_socket_that_is_not_ours_says_so() {
     let mut sandbox = Sandbox::new();
     sandbox.set("MUSTER_SOCKET", "/proc/self/mem");
     let ended = sandbox.run("ls");
-    // As root the system lets us in and refuses the connection.
+    // Root passes the permission check, and then the connection is refused.
     assert_eq!(ended.code, 1, "{}", ended.stderr);
     assert!(ended.stderr.contains("/proc/self/mem"), "{}", ended.stderr);
 }
@@ -267,7 +267,7 @@ fn without_a_file_the_error_says_what_to_do() {
         assert!(ended.stderr.starts_with("error: "), "{words}: {}", ended.stderr);
         assert!(ended.stderr.contains("hint: "), "{words}: {}", ended.stderr);
     }
-    // With a name none is needed.
+    // With a project name, no file is needed.
     check(&sandbox.run("ps -p shop"), 1, "", NO_AGENT);
     let ended = sandbox.run("ps -p Shop");
     let words = "\

@@ -1,4 +1,4 @@
-//! What schemathesis has found (tests/schemathesis), against a real agent with a fake engine.
+//! Regressions found by schemathesis (tests/schemathesis), against a real agent with a fake engine.
 
 use std::net::TcpStream;
 

@@ -1,5 +1,5 @@
-//! `muster config` and each of its options. What the options print is the reference's word;
-//! `make parity` compares it with the reference itself.
+//! `muster config` and each of its options. The expected output follows Docker Compose, and `make parity` compares it
+//! with the real program.
 
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ volumes: {data: }
 models: {small: {model: ai/small}}
 ";
 
-/// The shop with all that it needs, every profile on.
+/// The shop with all required files and every profile enabled.
 fn shop() -> Sandbox {
     let mut sandbox = Sandbox::with_file(SHOP);
     sandbox.write("web.env", "FROM_FILE=1\n");
@@ -91,7 +91,7 @@ fn names_are_listed_one_a_line() {
     check(&sandbox.run("config --volumes"), 0, "data\n", "");
     check(&sandbox.run("config --models"), 0, "ai/small\n", "");
     check(&sandbox.run("config --profiles"), 0, "all\nbuild\n", "");
-    // Names do not depend on what is in the files of variables.
+    // Names do not depend on the content of env files.
     std::fs::remove_file(sandbox.project().join("web.env")).unwrap();
     check(&sandbox.run("config --services"), 0, "web\napi\n", "");
     assert_eq!(sandbox.run("config --images").code, 1);
@@ -118,7 +118,7 @@ LEVEL               false               info
     assert_eq!(json["LEVEL"], level);
     let yaml = sandbox.run("config --variables --format yaml").stdout;
     assert!(yaml.contains("  defaultvalue: info\n"), "{yaml}");
-    // A file that cannot be used without them can be asked for them.
+    // Variables can be listed even if the file cannot load without them.
     let file = "services: {web: {image: \"${IMAGE:?which}\", ports: [\"${PORT}:x\"]}}\n";
     let sandbox = Sandbox::with_file(file);
     assert_eq!(sandbox.run("config").code, 1);
@@ -156,7 +156,7 @@ fn hashes_tell_whether_a_container_changes() {
     let plain = hash("services: {web: {image: nginx}}\n");
     // As Docker Compose v5.6.1 prints it.
     assert_eq!(plain, "daef7adc9ecc59d4881bd1ebc06f26a836d35656f8b5fb0adfdb95b2d856fbd3");
-    // How many there are and how the image comes about makes no other container.
+    // The replica count and the image's origin do not affect the container.
     let other = hash("services: {web: {image: nginx, scale: 3, pull_policy: always, build: .}}\n");
     assert_eq!(plain, other);
     assert_ne!(plain, hash("services: {web: {image: nginx, user: me}}\n"));
@@ -213,7 +213,7 @@ fn steps_can_be_left_out() {
     assert_eq!(sandbox.run("config").code, 1);
     let json = json_of(&sandbox, "config --no-consistency --format json");
     assert_eq!(json["services"]["web"]["networks"], json!({"nowhere": null}));
-    // What no other part of the project can mend stays wrong.
+    // Errors that no other part of the project could fix are still reported.
     let sandbox = Sandbox::with_file("services: {web: {image: a, pull_policy: sometimes}}\n");
     assert_eq!(sandbox.run("config --no-consistency").code, 1);
 }
@@ -239,7 +239,7 @@ error: no service `apl`
   hint: did you mean `api`?
 ";
     check(&sandbox.run("config apl"), 1, "", words);
-    // Who names a service wants it, whatever its profiles.
+    // Naming a service selects it, regardless of its profiles.
     sandbox.set("COMPOSE_PROFILES", "none");
     sandbox.write("compose.yaml", "services: {a: {image: a}, b: {image: b, profiles: [p]}}\n");
     assert_eq!(services(&json_of(&sandbox, "config --format json b")), ["b"]);

@@ -1,4 +1,4 @@
-//! Sitting in front of programs, against a fake agent: pipes, a terminal (of `script`), and what is put back.
+//! Interactive sessions against a fake agent: pipes, a terminal (from `script`), and restoring the terminal.
 
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -21,12 +21,12 @@ fn shop() -> Cluster {
     cluster
 }
 
-/// Runs a command that is given this input.
+/// Runs a command with this input on stdin.
 fn with_input(cluster: &Cluster, words: &str, input: &[u8]) -> Output {
     let mut child = cluster.sandbox.command(words).stdin(Stdio::piped()).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let input = input.to_vec();
-    // One that ends before it has read all is looked at by its output.
+    // If the command exits before reading everything, only its output is checked.
     let writer = std::thread::spawn(move || stdin.write_all(&input));
     let output = child.wait_with_output().unwrap();
     let _ = writer.join().unwrap();
@@ -63,7 +63,7 @@ fn input_is_passed_on_to_its_end_byte_by_byte() {
     let output = with_input(&cluster, "exec web cat", &bytes);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.stdout == bytes, "{} bytes came back", output.stdout.len());
-    // As Docker Compose has it: these are given out of habit.
+    // Users pass these flags out of habit, and Docker Compose accepts them.
     let output = with_input(&cluster, "exec -it web cat", b"habit");
     assert_eq!(output.stdout, b"habit");
     let output = with_input(&cluster, "exec --interactive=false web cat", b"not read");
@@ -128,7 +128,7 @@ warning: run 1 of `web-run` no longer accepts a terminal; its input is not forwa
     check(&cluster.run("run web exit 3"), 3, "first\n", warning);
 }
 
-/// A terminal of 100 columns and 30 rows in which `line` is run. What it shows goes into a file.
+/// Runs `line` in a terminal of 100 columns and 30 rows, and records the screen output in a file.
 pub(crate) struct Terminal {
     script: std::process::Child,
     pub(crate) keys: std::process::ChildStdin,
@@ -162,7 +162,7 @@ impl Terminal {
 
     pub(crate) fn shown(&self) -> String {
         let mut text = Vec::new();
-        // It is not there from the beginning.
+        // The file may not exist yet.
         if let Ok(mut file) = std::fs::File::open(self.folder.join("shown")) {
             file.read_to_end(&mut text).unwrap();
         }
@@ -184,11 +184,11 @@ impl Terminal {
         self.script.wait().unwrap();
     }
 
-    /// Waits for its end; the terminal must be as it was.
+    /// Waits for the command to exit, and asserts that the terminal was restored.
     #[track_caller]
     pub(crate) fn ends(mut self, code: u8) {
         self.await_shown(&format!("code {code}"));
-        // Not as it stands in the first line, which tells the command.
+        // Avoid matching the first line, which echoes the command.
         self.await_shown("all\r\n");
         let shown = self.shown();
         let modes = shown.rsplit("code ").next().unwrap();
@@ -210,7 +210,7 @@ fn a_terminal_is_handed_over_with_its_sizes_and_put_back() {
     let resized = Command::new("stty").args(["-F", &tty, "cols", "132", "rows", "43"]).status();
     assert!(resized.unwrap().success());
     terminal.await_shown("43x132");
-    // Not an end of this command: a key like any other.
+    // These keys are forwarded like any others, and do not end this command.
     terminal.keys.write_all(b"\x03\x1a").unwrap();
     terminal.keys.write_all(b"q").unwrap();
     terminal.ends(5);

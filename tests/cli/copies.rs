@@ -1,4 +1,4 @@
-//! Files in and out of containers, against a fake agent that keeps them in memory.
+//! `muster cp` against a fake agent that keeps files in memory.
 
 use std::fs;
 use std::io::Write;
@@ -40,7 +40,7 @@ fn files<T>(cluster: &Cluster, body: impl FnOnce(&mut FakeTree) -> T) -> T {
     body(&mut files)
 }
 
-/// What is at a path of all containers: permissions and content, or where it leads.
+/// Describes a path in the containers: its permissions and content, or its link target.
 fn inside(cluster: &Cluster, path: &str) -> String {
     files(cluster, |files| match files.get(path) {
         None => "nothing".to_owned(),
@@ -54,7 +54,7 @@ fn inside(cluster: &Cluster, path: &str) -> String {
     })
 }
 
-/// The same of the project's folder.
+/// Describes a path in the project folder in the same way.
 fn here(cluster: &Cluster, path: &str) -> String {
     let path = cluster.sandbox.project().join(path);
     let Ok(found) = fs::symlink_metadata(&path) else { return "nothing".to_owned() };
@@ -75,7 +75,7 @@ fn write(cluster: &Cluster, path: &str, text: &str, mode: u32) -> PathBuf {
     path
 }
 
-/// Puts something of the project into containers.
+/// Copies from the project into the containers, and checks the result.
 #[track_caller]
 fn check_into(from: &str, to: &str, expected: &[(&str, &str)]) {
     let cluster = shop();
@@ -109,7 +109,7 @@ fn what_goes_into_a_container_lands_where_docker_puts_it() {
     check_into("-L link", "web:/srv/site", &[("/srv/site/link/one", "file 640 1")]);
 }
 
-/// Gets something out of a container.
+/// Copies from a container, and checks the result.
 #[track_caller]
 fn check_out(from: &str, to: &str, expected: &[(&str, &str)]) {
     let cluster = shop();
@@ -176,7 +176,7 @@ fn a_copy_says_what_it_was() {
 #[test]
 fn all_replicas_are_copied_into() {
     let cluster = shop();
-    // They come up as somebody looks.
+    // The fake starts replicas when it is queried.
     assert_eq!(cluster.run("ps -q").code, 0);
     write(&cluster, "one", "1", 0o644);
     let words =

@@ -1,5 +1,5 @@
-//! Exit code 0 means that what was asked for is true: not after a timeout, an error of the agent, or for an app that
-//! the agent does not know.
+//! Exit code 0 means that the requested state was reached. It is never returned after a timeout, after an agent error,
+//! or for an unknown app.
 
 use std::process::Child;
 use std::time::Duration;

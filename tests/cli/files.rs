@@ -1,4 +1,4 @@
-//! Which files commands open that only read, by their system calls.
+//! Traces system calls to check which files read-only commands open.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +33,7 @@ const WRITING_FLAGS: [&str; 4] = ["O_WRONLY", "O_RDWR", "O_CREAT", "O_TRUNC"];
 /// What a command did to files.
 #[derive(Default)]
 struct Seen {
-    /// Files that were opened to be read, without links.
+    /// Files opened for reading, with symlinks resolved.
     read: BTreeSet<PathBuf>,
     /// System calls that change something, or may.
     changes: Vec<String>,

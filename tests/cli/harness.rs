@@ -10,13 +10,13 @@ use muster::api::server::Listener;
 use muster::supervisor::Supervisor;
 use tokio::runtime::Runtime;
 
-/// Nothing here takes nearly so long; it only ends a test that hangs.
+/// A generous timeout that only ends hung tests.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Environment variable that is set in the process inside the namespaces.
 const INSIDE: &str = "MUSTER_TEST_INSIDE";
 
-/// What a command left behind.
+/// A command's exit code and output.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
     pub(crate) code: i32,
@@ -45,12 +45,12 @@ impl Sandbox {
         sandbox
     }
 
-    /// Sets a variable for the commands to come.
+    /// Sets an environment variable for later commands.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.variables.push((name.to_owned(), value.to_owned()));
     }
 
-    /// The folder the commands run in; the project is called after it.
+    /// The working directory of commands, which also names the project.
     pub(crate) fn project(&self) -> PathBuf {
         self.folder.path().join("shop")
     }
@@ -82,8 +82,8 @@ impl Sandbox {
         command
     }
 
-    /// A command as root of namespaces of its own, so that what it does to the network is seen by
-    /// nobody; when it ends, all that it started is killed.
+    /// Returns a command that runs as root in its own namespaces, which isolates its network changes. All its child
+    /// processes are killed when it exits.
     pub(crate) fn isolated(&self, words: &str) -> Command {
         let options = ["--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
         self.run_by("unshare", &options, words)
@@ -186,7 +186,7 @@ impl Cluster {
         self.sandbox.run(words)
     }
 
-    /// What a command prints as JSON.
+    /// Runs a command and parses its JSON output.
     #[track_caller]
     pub(crate) fn json(&self, words: &str) -> serde_json::Value {
         let ended = self.run(words);
@@ -225,7 +225,7 @@ pub(crate) fn inside(name: &str, body: impl FnOnce()) {
     assert!(output.status.success() && out.contains("1 passed"), "{out}\n{err}");
 }
 
-/// Waits until something is so.
+/// Waits until a condition holds.
 #[track_caller]
 pub(crate) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();

@@ -1,4 +1,4 @@
-//! Commands about what an app was, and how its updates go, against a fake agent.
+//! History and rollout commands, against a fake agent.
 
 use muster::api::RolloutView;
 use muster::model::{RolloutOrder, Stage};

@@ -222,7 +222,7 @@ fn the_unit_for_systemd_is_printed_with_the_options_that_were_given() {
     assert_eq!(sandbox.run("agent --listen 0.0.0.0:7411 install").code, 2);
 }
 
-/// Needs a machine that systemd does not run, as containers mostly are.
+/// Needs a machine without systemd, such as most containers.
 #[test]
 fn without_systemd_an_install_says_what_to_do() {
     if std::path::Path::new("/run/systemd/system").exists() {

@@ -42,12 +42,12 @@ fn the_same_files_are_built_once() {
     assert!(web.starts_with("shop-web:muster-") && web.len() == 28, "{web}");
     assert!(api.starts_with("registry.example:5000/api:muster-"), "{api}");
     assert_eq!(cluster.agent.state().builds.len(), 2);
-    // What is ignored changes nothing.
+    // Ignored files do not trigger a rebuild.
     cluster.sandbox.write("secret.txt", "other secret");
     let ended = cluster.run("up");
     assert!(ended.stderr.ends_with("app `shop` is up; nothing changed\n"), "{}", ended.stderr);
     assert_eq!(cluster.agent.state().builds.len(), 2);
-    // What is not, does.
+    // Other files do.
     cluster.sandbox.write("index.html", "hello there");
     assert_eq!(cluster.run("up").code, 0);
     assert_eq!(cluster.agent.state().builds.len(), 3);

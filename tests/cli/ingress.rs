@@ -107,7 +107,7 @@ fn submit_sites(host: &Host, sites: &[&str]) {
     host.runtime.block_on(client.submit(&request)).unwrap();
 }
 
-/// Waits until the certificate of the site comes from there.
+/// Waits until the site's certificate has this origin.
 #[track_caller]
 fn wait_for(host: &Host, origin: &str) {
     wait_until(origin, || {

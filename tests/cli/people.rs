@@ -1,5 +1,5 @@
-//! People who work on a cluster from elsewhere: a real agent with a fake engine, real QUIC, and the
-//! binary on both sides. All of it in namespaces of its own, as an agent sets up networks.
+//! Remote operators: a real agent with a fake engine, real QUIC, and the binary on both sides. The tests run in their
+//! own namespaces, because an agent sets up networks.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
@@ -43,7 +43,7 @@ impl Host {
         Self::at(7400)
     }
 
-    /// One that listens there.
+    /// Creates a host that listens on `port`.
     pub(crate) fn at(port: u16) -> Self {
         let sandbox = Sandbox::with_file(SHOP);
         let engine = FakeEngine::default();
@@ -97,13 +97,13 @@ impl Host {
         Ok(())
     }
 
-    /// Stops it.
+    /// Stops the agent.
     pub(crate) fn stop(&self) {
         let supervisor = self.supervisor.lock().unwrap().clone();
         self.runtime.block_on(supervisor.stop());
     }
 
-    /// Which authority counts here, and which hosts have it, by name.
+    /// Returns this host's current CA, and the names of the hosts that have it.
     fn authority(&self) -> (u64, Vec<String>) {
         let ca = self.json("ca --json");
         let hosts = ca["hosts"].as_array().unwrap().iter().filter(|host| host["has_it"] == true);
@@ -115,7 +115,7 @@ impl Host {
         self.sandbox.run(words)
     }
 
-    /// What a command prints as JSON.
+    /// Runs a command and parses its JSON output.
     #[track_caller]
     pub(crate) fn json(&self, words: &str) -> serde_json::Value {
         let ended = self.run(words);
@@ -123,7 +123,7 @@ impl Host {
         serde_json::from_str(&ended.stdout).unwrap()
     }
 
-    /// An invitation or a token: what the command prints.
+    /// Returns the invitation or token that a command prints.
     #[track_caller]
     pub(crate) fn token(&self, words: &str) -> String {
         let ended = self.run(words);
@@ -131,7 +131,7 @@ impl Host {
         ended.stdout.trim().to_owned()
     }
 
-    /// What the audit log has of whoever is called so: what, and with which result.
+    /// Returns the action and result of each audit entry for `who`.
     fn audited(&self, who: &str) -> Vec<(String, String)> {
         let log = self.json("audit --json");
         let entries = log["entries"].as_array().unwrap().iter();
@@ -147,7 +147,7 @@ impl Drop for Host {
     }
 }
 
-/// A machine that is no host; the file it has says the same.
+/// A machine outside the cluster, with an equivalent Compose file.
 pub(crate) fn laptop() -> Sandbox {
     let mut laptop = Sandbox::with_file(SHOP);
     laptop.set("MUSTER_SOCKET", "");
@@ -215,7 +215,7 @@ fn which_agent_is_used_is_plain(laptop: &Sandbox) {
     assert!(ended.stdout.contains("lab ") && !ended.stdout.contains('*'), "{}", ended.stdout);
     assert!(ended.stderr.contains(socket), "{}", ended.stderr);
     check(&laptop.run("--context lab nodes -q"), 0, "one\n", "");
-    // Each takes a place at the member, and gives it back: there are fewer than this.
+    // Each command must release its connection slot on the host, which has fewer slots than this.
     for _ in 0..20 {
         check(&laptop.run("--context lab ls -q"), 0, "", "");
     }
@@ -305,7 +305,7 @@ fn removed_within_seconds(host: &Host, laptop: &Sandbox) {
     lines.next().unwrap().unwrap();
     let begun = Instant::now();
     well(&host.run("operator rm anna"));
-    // Its lines end with it.
+    // Its output ends when it exits.
     assert!(lines.all(|line| line.is_ok()));
     let ended = laptop.end_of(follow);
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
@@ -317,7 +317,7 @@ fn removed_within_seconds(host: &Host, laptop: &Sandbox) {
     check(&host.run("operator ls -q"), 0, "ben\n", "");
     refused(&host.run("operator rm anna"), 1, "no operator `anna`");
     well(&laptop.run("--context look ls"));
-    // The name is free again, and the context can be made anew.
+    // The name is free again, and the context can be recreated.
     let token = host.token("operator create anna");
     well(&laptop.run("context rm lab"));
     assert!(laptop.run("context ls").stdout.contains("look"), "the other one stays");
@@ -344,7 +344,7 @@ fn the_authority_is_rotated_while_a_host_is_away_and_a_person_goes_on() {
         assert_eq!(one.authority(), (2, names(&["one"])));
         assert_eq!(one.audited("local").last().unwrap().0, "ca rotate");
         refused(&laptop.run(&format!("context add late {void}")), 1, "another cluster");
-        // She was there before, and gets a certificate of the new one by any command.
+        // An existing operator gets a certificate from the new CA with any command.
         let file = laptop.project().join("../.config/muster/contexts/lab.json");
         let before = std::fs::read_to_string(&file).unwrap();
         check(&laptop.run("--context lab operator ls -q"), 0, "anna\n", "");
@@ -355,13 +355,13 @@ fn the_authority_is_rotated_while_a_host_is_away_and_a_person_goes_on() {
         };
         assert_ne!(part(&before), part(&after));
         check(&laptop.run("--context lab operator ls -q"), 0, "anna\n", "");
-        // The host that was away is handed it when it is back.
+        // The offline host receives the new CA when it returns.
         two.start();
         wait_until("the authority on the host that was away", || {
             two.authority() == (2, names(&["one", "two"])) && one.authority() == two.authority()
         });
         assert_eq!(two.run("nodes -q").stdout, "one\ntwo\n");
-        // Nobody who asks next hears otherwise.
+        // The rotation is visible to the very next query.
         let rotated = one.run("ca rotate");
         assert_eq!(rotated.stdout.matches("has it").count(), 2, "{}", rotated.stdout);
         for host in [&one, &two] {

@@ -1,4 +1,4 @@
-//! Commands that show what is going on, against a fake agent.
+//! Monitoring commands, against a fake agent.
 
 use std::io::Read;
 use std::os::unix::net::UnixStream;
@@ -264,7 +264,7 @@ fn stats_say_once_that_a_host_is_missing_or_back() {
     terminal.close();
 }
 
-/// What a program may write, or somebody call a thing: clears the screen, rings, and begins another line.
+/// Hostile program output or name: clears the screen, rings the bell, and starts a new line.
 const HOSTILE: &str = "bad\u{1b}[2J\u{9b}31m\u{7}\nerror: forged";
 const SHOWN: &str = "bad\\x1b[2J\\x9b31m\\x07\\nerror: forged";
 

@@ -1,4 +1,4 @@
-//! `up` where no agent runs.
+//! `up` without a running agent.
 
 use crate::harness::Sandbox;
 

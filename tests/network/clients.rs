@@ -13,7 +13,7 @@ const OUTSIDE: u16 = 8080;
 const UDP: u16 = 5300;
 const TUNNELS: Option<u16> = Some(7400);
 
-/// What host A is to do; `able` says whether B accepts packets of clients.
+/// Returns host A's intent. `able` is whether B accepts forwarded client packets.
 fn published(able: bool) -> NetworkIntent {
     let mut intent = intent_a();
     publish(&mut intent, (None, OUTSIDE, Protocol::Tcp), &[B1]);
@@ -51,7 +51,7 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
     wait_until("it is seen", || seen(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
     let answered = lab.ask_udp("client", HOST_A, UDP).unwrap();
     assert_eq!(answered, ("b1".to_owned(), CLIENT.to_owned()));
-    // Its own host's packets would be refused there if they came from elsewhere.
+    // The container's host would reject its own address as a remote source.
     for (from, to, sees) in [
         ("a", HOST_A, HOST_A),
         ("a", "127.0.0.1", RESOLVER_A),
@@ -61,7 +61,7 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
         assert_eq!(seen(&lab, from, to).as_deref(), Some(sees), "{from} to {to}");
     }
 
-    // Nothing of it ends with the agents.
+    // Forwarding continues after the agents stop.
     let mut connection = lab.connection("client", HOST_A, OUTSIDE);
     let socket = lab.udp("client");
     assert_eq!(ask_on(&socket, HOST_A, UDP).unwrap().1, CLIENT);
@@ -70,7 +70,7 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
     assert_eq!(ask_on(&socket, HOST_A, UDP).unwrap().1, CLIENT);
     assert_eq!(seen(&lab, "client", HOST_A).as_deref(), Some(CLIENT));
 
-    // What another program removes is put back.
+    // State that another program removes is restored.
     let (a, _b) = agents(&lab);
     let rules = lab.ip("b", "rule list");
     lab.ip("b", "rule del pref 1770");
@@ -79,7 +79,7 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
     wait_until("it is seen again", || seen(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
     assert!(connection.is_alive());
 
-    // A host of an older version gets what it knows.
+    // An older host gets packets in the form that it supports.
     a.want(&published(false));
     wait_until("the host is seen", || seen(&lab, "client", HOST_A).as_deref() == Some(RESOLVER_A));
     assert!(connection.is_alive(), "a connection keeps the address it has");

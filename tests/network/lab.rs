@@ -1,4 +1,4 @@
-//! Namespaces, agents in them, and small servers and clients. Everything goes when the lab does.
+//! Network namespaces with agents, small servers and clients. Dropping the lab removes them all.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -20,7 +20,7 @@ use tokio::sync::{oneshot, watch};
 
 /// Longest wait for anything: the machine may be busy with other tests.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// What "at once" may take on a busy machine; far below any time-out of the kernel.
+/// Limit for an "immediate" result on a busy machine, far below any kernel timeout.
 pub(crate) const AT_ONCE: Duration = Duration::from_secs(1);
 /// Where the containers listen.
 pub(crate) const PORT: u16 = 80;
@@ -28,7 +28,7 @@ pub(crate) const PORT: u16 = 80;
 pub(crate) const CLIENT: &str = "10.99.0.9";
 pub(crate) const HOST_A: &str = "10.99.0.1";
 pub(crate) const HOST_B: &str = "10.99.0.2";
-/// The same machines over IPv6, which only they have.
+/// IPv6 addresses of the same machines. Containers have none.
 const CLIENT_6: &str = "fd99::9";
 pub(crate) const HOST_A_6: &str = "fd99::1";
 pub(crate) const A1: &str = "10.208.0.66";
@@ -50,8 +50,8 @@ const NETWORK_0: &[&str] = &["10.208.0.64/26", "10.208.16.64/26"];
 const NETWORK_1: &[&str] = &["10.208.0.128/26", "10.208.16.128/26"];
 const NETWORK_2: &[&str] = &["10.208.16.192/26"];
 
-/// How Docker's firewall looks, as far as it matters here: it drops what it does not know, keeps
-/// bridges apart, and asks `DOCKER-USER` first.
+/// The relevant parts of Docker's firewall: it drops unknown traffic, isolates bridges, and consults `DOCKER-USER`
+/// first.
 const DOCKER_RULES: &str = "*filter\n:FORWARD DROP [0:0]\n:DOCKER-USER - [0:0]\n\
     -A FORWARD -j DOCKER-USER\n\
     -A FORWARD -i mst0 -o mst1 -j DROP\n-A FORWARD -i mst1 -o mst0 -j DROP\n\
@@ -118,7 +118,7 @@ impl Lab {
         for host in ["a", "b"] {
             let arguments = ["netns", "exec", &lab.namespace(host), "iptables-restore"];
             run("ip", &arguments, Some(DOCKER_RULES));
-            // Frames of other bridges do not pass the rules, as where virtual machines are on one.
+            // Frames on other bridges bypass the rules, as on a host that bridges virtual machines.
             lab.exec(host, "sysctl -qw net.bridge.bridge-nf-call-iptables=0");
         }
         lab
@@ -134,7 +134,7 @@ impl Lab {
         self.join_as("eth0", (name, &port), (other, bridge), address);
     }
 
-    /// The same with a device and a bridge port of other names.
+    /// Like [`Self::join`], with custom device and bridge port names.
     fn join_as(
         &self,
         device: &str,
@@ -160,7 +160,7 @@ impl Lab {
         }
         self.join("ab", "a", "mst0", &format!("{AB_0}/26"));
         self.join_as("eth1", ("ab", "to-ab1"), ("a", "mst1"), &format!("{AB_1}/26"));
-        // As Docker does it: one way out for everything.
+        // Like Docker, use a single default route.
         self.ip("ab", "route add default via 10.208.0.65");
         for (name, bridge, address, gateway) in
             [("b2", "mst1", B2, "10.208.16.129"), ("b3", "mst2", B3, "10.208.16.193")]
@@ -176,14 +176,14 @@ impl Lab {
         }
     }
 
-    /// `ip WORDS` in a namespace.
+    /// Runs `ip WORDS` in a namespace.
     pub(crate) fn ip(&self, name: &str, words: &str) -> String {
         let namespace = self.namespace(name);
         let arguments: Vec<&str> = ["-n", &namespace].into_iter().chain(words.split(' ')).collect();
         run("ip", &arguments, None)
     }
 
-    /// A program in a namespace.
+    /// Runs a program in a namespace.
     pub(crate) fn exec(&self, name: &str, words: &str) -> String {
         let namespace = self.namespace(name);
         let start = ["netns", "exec", &namespace];
@@ -203,7 +203,7 @@ impl Lab {
         })
     }
 
-    /// Listens on [`PORT`], TCP and UDP. Answers `NAME CLIENT-ADDRESS`, then gives back each line.
+    /// Listens on [`PORT`], TCP and UDP. Replies with `NAME CLIENT-ADDRESS`, then echoes each line.
     fn serve(&self, name: &'static str) {
         let listen = SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT));
         let (tcp, udp) = self.inside(name, || {
@@ -222,7 +222,7 @@ impl Lab {
         });
     }
 
-    /// Connects from a namespace; gives who answered and which address it saw.
+    /// Connects from a namespace. Returns the server's name and the client address that it saw.
     pub(crate) fn ask(&self, from: &str, to: &str, port: u16) -> io::Result<(String, String)> {
         self.inside(from, || {
             let mut words = String::new();
@@ -243,15 +243,15 @@ impl Lab {
         socket
     }
 
-    /// A UDP socket of IPv6 in a namespace.
+    /// An IPv6 UDP socket in a namespace.
     pub(crate) fn udp6(&self, from: &str) -> UdpSocket {
         let socket = self.inside(from, || UdpSocket::bind("[::]:0").unwrap());
         socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
         socket
     }
 
-    /// A program in a namespace, with folders and files covered by empty ones: its exit code, and
-    /// what it printed.
+    /// Runs a program in a namespace, with the given folders and files masked by empty ones. Returns its exit code and
+    /// output.
     pub(crate) fn exec_without(
         &self,
         name: &str,
@@ -301,7 +301,7 @@ impl Lab {
         Ok(stream)
     }
 
-    /// Asserts that a connection is refused, and at once.
+    /// Asserts that a connection is refused immediately.
     #[track_caller]
     pub(crate) fn check_refused(&self, from: &str, to: &str, port: u16) {
         let start = Instant::now();
@@ -318,10 +318,10 @@ impl Lab {
         assert_eq!(answer, (who.to_owned(), sees.to_owned()), "{from} to {to}:{port}");
     }
 
-    /// Connects the hosts by a device with the name of the tunnels', which carries packets as they are.
+    /// Connects the hosts through a device that has the tunnel's name but passes packets unchanged.
     pub(crate) fn tunnel(&self) {
         let b = self.namespace("b");
-        // Nobody answers for containers here, so frames go to the one address that both ends have.
+        // Nothing answers ARP for containers here, so both ends share one MAC address.
         let end = format!("{TUN} address 02:00:00:00:00:01");
         self.ip("a", &format!("link add {end} type veth peer name {end} netns {b}"));
         for host in ["a", "b"] {
@@ -329,12 +329,12 @@ impl Lab {
         }
     }
 
-    /// Starts the network room on a host, with routes to the others.
+    /// Starts the network module on a host, with routes to the others.
     pub(crate) fn agent(&self, host: &str) -> Agent {
         self.agent_with(host, None)
     }
 
-    /// Starts the network room on a host, with tunnels from that UDP port.
+    /// Starts the network module on a host, with tunnels on the given UDP port.
     pub(crate) fn agent_with(&self, host: &str, tunnels: Option<u16>) -> Agent {
         let namespace = self.namespace(host);
         let (intent, receiver) = watch::channel(None);
@@ -352,7 +352,7 @@ impl Lab {
         Agent { intent, stop: Some(stop), thread: Some(thread) }
     }
 
-    /// Takes everything of ours away from a host.
+    /// Removes all of muster's network state from a host.
     pub(crate) fn remove_all(&self, host: &str) -> Result<(), network::NetworkError> {
         self.inside(host, || runtime().block_on(network::remove_all()))
     }
@@ -366,7 +366,7 @@ impl Drop for Lab {
     }
 }
 
-/// The network room of one host while it runs.
+/// The running network module of one host.
 pub(crate) struct Agent {
     intent: watch::Sender<Option<NetworkIntent>>,
     stop: Option<oneshot::Sender<()>>,
@@ -374,7 +374,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Gives it an intent.
+    /// Sets the network intent.
     pub(crate) fn want(&self, intent: &NetworkIntent) {
         self.intent.send(Some(intent.clone())).unwrap();
     }
@@ -400,19 +400,19 @@ impl Connection {
         line
     }
 
-    /// Whether what is sent comes back.
+    /// Returns true if the server still echoes data.
     pub(crate) fn is_alive(&mut self) -> bool {
         self.0.get_mut().write_all(b"still there?\n").unwrap();
         self.line() == "still there?\n"
     }
 }
 
-/// What host A is to do when nothing runs yet.
+/// Returns host A's intent before anything runs.
 pub(crate) fn intent_a() -> NetworkIntent {
     intent("10.208.0.0/20", "10.208.16.0/20", HOST_B)
 }
 
-/// What host B is to do when nothing runs yet.
+/// Returns host B's intent before anything runs.
 pub(crate) fn intent_b() -> NetworkIntent {
     intent("10.208.16.0/20", "10.208.0.0/20", HOST_A)
 }
@@ -468,7 +468,7 @@ pub(crate) fn publish(
     });
 }
 
-/// Sends a packet from `socket` and gives who answered and which address it saw.
+/// Sends a packet from `socket`. Returns the server's name and the client address that it saw.
 pub(crate) fn ask_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<(String, String)> {
     let mut buffer = [0; 64];
     socket.send_to(b"who?", (to.parse::<IpAddr>().unwrap(), port))?;
@@ -476,7 +476,7 @@ pub(crate) fn ask_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<(Str
     Ok(pair(&String::from_utf8_lossy(&buffer[..length])))
 }
 
-/// Waits until `condition` holds, and gives how long that took.
+/// Waits until `condition` holds, and returns how long that took.
 #[track_caller]
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> Duration {
     let start = Instant::now();

@@ -1,6 +1,5 @@
-//! The network room against a real kernel: three machines and their containers, each a network
-//! namespace of its own, so nothing of this machine's network is touched. Needs root, `ip`, `nft`
-//! and `iptables`.
+//! Tests the network module against a real kernel. Three machines and their containers each get a network namespace, so
+//! this machine's network is untouched. Needs root, `ip`, `nft` and `iptables`.
 //!
 //! ```text
 //!            client 10.99.0.9

@@ -1,4 +1,4 @@
-//! What another program takes away comes back; what we take away is gone.
+//! Network state is restored if another program removes it, and cleaned up fully if we do.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::lab::{
     A1, A2, B1, Lab, PORT, SERVICE, intent_a, intent_b, next_hop, publish, serve, wait_until,
 };
 
-/// Two seconds are promised; a busy machine gets some more.
+/// The guarantee is two seconds. The rest is slack for a busy machine.
 const MENDED_IN: Duration = Duration::from_secs(4);
 
 #[test]
@@ -65,7 +65,7 @@ fn what_is_right_is_not_written_again() {
     agent.want(&intent);
     let route = || lab.ip("a", "route show 10.208.16.0/20").contains("via");
     wait_until("the service answers", || lab.ask("a1", SERVICE, PORT).is_ok() && route());
-    // The kernel numbers what is made anew: the numbers tell whether it was.
+    // Recreated rules get new kernel handles, so the handles reveal a rewrite.
     let numbered = || lab.exec("a", "nft -a list table ip muster");
     let before = numbered();
     for _ in 0..2 {
@@ -87,7 +87,7 @@ fn a_host_that_is_gone_has_no_route_any_more() {
     agent.want(&moved);
     wait_until("the route follows", || route().contains("via 10.99.0.3"));
     let mut alone = intent_a();
-    // One that is not on a network of this host does not keep the others from being made.
+    // An unreachable next hop does not prevent the other routes from being added.
     let far = ("10.208.32.0/20".parse().unwrap(), next_hop("192.0.2.1"));
     alone.routes = [far, ("10.208.48.0/20".parse().unwrap(), next_hop("10.99.0.4"))].into();
     agent.want(&alone);
@@ -111,7 +111,7 @@ fn nothing_is_left_after_remove_all() {
         ];
         commands.map(|command| lab.exec("a", command)).join("\n")
     };
-    // Makes the tables that reading through `iptables` makes.
+    // Reading through `iptables` creates tables, so do that once up front.
     state();
     let before = state();
     let agent = lab.agent("a");
@@ -127,7 +127,7 @@ fn nothing_is_left_after_remove_all() {
     lab.remove_all("a").expect("it may be called when nothing is there");
 }
 
-/// Reading with `iptables` makes empty tables; and the lifetime of an address counts down.
+/// Ignores the empty tables that reading with `iptables` creates, and address lifetimes, which count down.
 fn without_tables(state: &str) -> String {
     state.lines().filter(|line| !line.starts_with("table ")).collect::<Vec<_>>().join("\n")
 }
@@ -137,7 +137,7 @@ fn a_pool_that_overlaps_a_route_of_the_machine_is_refused() {
     let lab = Lab::new();
     let pool = "10.208.0.0/12".parse().unwrap();
     let ask = || lab.inside("a", || preflight(pool, Overlay::Direct));
-    // The bridges that Docker made for us, and our own routes, are no reason.
+    // Our own Docker bridges and routes do not count as overlaps.
     ask().unwrap();
     let agent = lab.agent("a");
     agent.want(&intent_a());
@@ -155,7 +155,7 @@ fn a_pool_that_overlaps_a_route_of_the_machine_is_refused() {
     assert!(matches!(ask(), Err(NetworkError::Overlap { .. })));
 }
 
-/// What `muster doctor` says of one thing on a machine where some files are missing.
+/// Returns the result of one `muster doctor` check on a machine where some files are missing.
 fn found(lab: &Lab, covered: &[&str], check: &str) -> serde_json::Value {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
@@ -183,7 +183,7 @@ fn a_machine_without_nft_or_a_tun_device_is_told_what_to_do() {
     assert!(remedy.contains("--overlay direct"), "the way without one is named: {remedy}");
 }
 
-/// Whether a file is there, and not as a link to one elsewhere in the list.
+/// Returns true if the file exists and is not a link to another one in the list.
 fn is_program(file: &str) -> bool {
     std::fs::canonicalize(file).is_ok_and(|found| found == std::path::Path::new(file))
 }

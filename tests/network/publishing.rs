@@ -12,7 +12,7 @@ const OUTSIDE: u16 = 8080;
 const TCP: (Option<&str>, u16, Protocol) = (None, OUTSIDE, Protocol::Tcp);
 const LOOPBACK: &str = "127.0.0.1";
 
-/// Both agents; A publishes as said.
+/// Starts both agents, with `change` applied to A's intent.
 fn agents(lab: &Lab, change: impl FnOnce(&mut NetworkIntent)) -> (Agent, Agent) {
     let agents = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
@@ -101,8 +101,7 @@ fn a_port_on_one_address_is_on_no_other() {
     lab.check_answer(("client", HOST_A, 8082), "a3", CLIENT);
     lab.check_refused("a", LOOPBACK, 8082);
     lab.check_refused("client", HOST_A, 8083);
-    // A neighbour who sends packets for 127.0.0.1 to the host does not get in, and it is the guard
-    // that keeps him out.
+    // A neighbour that sends the host packets for 127.0.0.1 is blocked, specifically by the guard rule.
     lab.ip("client", "address del 127.0.0.1/8 dev lo");
     lab.exec("client", "sysctl -qw net.ipv4.conf.eth0.route_localnet=1");
     lab.ip("client", &format!("route add 127.0.0.1/32 via {HOST_A}"));
@@ -127,7 +126,7 @@ fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
     let other = lab.inside("a", || std::net::TcpListener::bind(("0.0.0.0", OUTSIDE)).unwrap());
     let words = taken().remove(0).1;
     assert!(words.contains(&format!("(process {})", std::process::id())), "{words}");
-    // As long as another program listens there, what comes to the port is its own.
+    // While another program listens on the port, it gets the traffic.
     let agents = agents(&lab, |intent| {
         publish(intent, TCP, &[A1]);
         publish(intent, (None, 8081, Protocol::Tcp), &[A1]);
@@ -137,7 +136,7 @@ fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
     let client = lab.inside("client", || std::net::TcpStream::connect(to).unwrap());
     let (mut accepted, from) = other.accept().unwrap();
     assert_eq!(from, client.local_addr().unwrap());
-    // The client ends first, so that nothing of the connection stays on the host.
+    // The client closes first, so that no connection state remains on the host.
     drop(client);
     assert_eq!(std::io::Read::read(&mut accepted, &mut [0]).unwrap(), 0);
     drop((accepted, other));
@@ -161,7 +160,7 @@ fn a_port_is_published_over_ipv6_as_well_and_on_exactly_the_address_it_names() {
         publish(intent, (None, 5300, udp), &[A1]);
     });
     wait_until("it answers", || lab.ask("client", HOST_A_6, OUTSIDE).is_ok());
-    // A container sees this host: by the address on its bridge, and from elsewhere by the pool's.
+    // A local container sees this host's bridge address, and a remote one its pool address.
     for (from, to) in [("client", HOST_A_6), ("a", HOST_A_6), ("a", sixth)] {
         lab.check_answer((from, to, OUTSIDE), "a1", "10.208.0.65");
         lab.check_answer((from, to, 8083), "b1", RESOLVER_A);
@@ -186,7 +185,7 @@ fn a_port_is_published_over_ipv6_as_well_and_on_exactly_the_address_it_names() {
     ipv6_follows_the_endpoints(&lab, &agents.0);
 }
 
-/// Other endpoints, none, and some again: what stands goes on.
+/// Open connections survive while endpoints are replaced, removed and added again.
 fn ipv6_follows_the_endpoints(lab: &Lab, agent: &Agent) {
     let want = |endpoints: &[&str]| {
         let mut intent = intent_a();
@@ -254,7 +253,7 @@ fn a_host_without_ipv6_publishes_over_ipv4() {
     assert_eq!(lab.ask_udp("client", HOST_A, 5300).unwrap().0, "a1");
 }
 
-/// Whether containers can speak it or not, the kernel takes the rules, and they harm no other port.
+/// The kernel accepts the rules whether or not containers support SCTP, and other ports are unaffected.
 #[test]
 fn rules_for_sctp_are_taken_beside_the_others() {
     let lab = Lab::new();

@@ -1,4 +1,4 @@
-//! Connections that meet a replica which has just ended.
+//! Connections to a replica that has just exited.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use crate::lab::{A2, Agent, B1, Lab, PORT, SERVICE, intent_a, intent_b, serve, w
 
 /// Nothing listens here but what a test starts.
 const OTHER_PORT: u16 = 81;
-/// All of them would choose the same of two endpoints once in 32,768 times.
+/// The chance that all clients pick the same one of two endpoints is 1 in 32,768.
 const CLIENTS: usize = 16;
 
 /// The agents of both hosts. Only host A has clients.
@@ -57,7 +57,7 @@ fn a_refusal_reaches_the_client() {
     let (agent, _other) = agents(&lab);
     want(&lab, &agent, &[("b1", B1)]);
     lab.check_refused("a1", SERVICE, OTHER_PORT);
-    // Both refuse: the client is told at its second try.
+    // Both endpoints refuse, so the client gets the refusal on its second attempt.
     want(&lab, &agent, &[("a2", A2), ("b1", B1)]);
     for from in ["a1", "a"] {
         let error = lab.connect_from(from, 0, SERVICE, OTHER_PORT).expect_err("nobody listens");

@@ -1,4 +1,4 @@
-//! What is counted of connections, and what is found out about the ways between hosts.
+//! Connection counters, and probes of the paths between hosts.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -14,14 +14,14 @@ use crate::lab::{
 /// The pool address of host B.
 const RESOLVER_B: &str = "10.208.16.1";
 
-/// Connections that host A handed out, by address asked for and endpoint.
+/// Returns the connections that host A has routed, by destination address and endpoint.
 fn counted(lab: &Lab) -> BTreeMap<(String, String), u64> {
     let all = lab.inside("a", handed_out).unwrap_or_default().into_iter();
     let all = all.map(|one| ((one.asked.to_string(), one.endpoint.to_string()), one.connections));
     all.collect()
 }
 
-/// How many more there are of an address since `before`, whatever the endpoint.
+/// Returns the number of connections to an address since `before`, over all endpoints.
 fn more(lab: &Lab, before: &BTreeMap<(String, String), u64>, asked: &str) -> u64 {
     let sum = |all: &BTreeMap<(String, String), u64>| -> u64 {
         all.iter().filter(|((of, _), _)| of == asked).map(|(_, n)| n).sum()
@@ -51,9 +51,9 @@ fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
     for _ in 0..7 {
         lab.ask("client", HOST_A, 8080).unwrap();
     }
-    // Not by a service, and so handed out by nobody.
+    // A direct connection bypasses the service and is not counted.
     lab.ask("a1", B1, PORT).unwrap();
-    // A flow, however many datagrams.
+    // A UDP flow counts once, however many datagrams it has.
     let socket = lab.udp("a1");
     for _ in 0..5 {
         crate::lab::ask_on(&socket, SERVICE, PORT).unwrap();
@@ -75,7 +75,7 @@ fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
     }
     assert_eq!(more(&lab, &before, SERVICE), 1);
 
-    // Other rules, and the same again after somebody took them away.
+    // Change the rules, then let them be restored after an external deletion.
     let before = counted(&lab);
     serve(&mut intent, &[B1]);
     a.want(&intent);
@@ -91,7 +91,7 @@ fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
     lab.ask("a1", SERVICE, PORT).unwrap();
     assert_eq!(more(&lab, &before, SERVICE), 1);
 
-    // What is refused was not handed out.
+    // Refused connections are not counted.
     serve(&mut intent, &[]);
     a.want(&intent);
     wait_until("it no longer answers", || lab.ask("a1", SERVICE, PORT).is_err());
@@ -124,7 +124,7 @@ fn counting_begins_anew_when_another_program_takes_the_table_away() {
     wait_until("the old table gives way", asked);
     lab.exec("a", "nft add chain ip muster_counters older");
     lab.exec("a", "nft add rule ip muster_counters older counter");
-    // The whole ruleset, as the table is away for a moment.
+    // List the whole ruleset, because the table is briefly missing.
     wait_until("what an older version left is gone", || {
         let rules = lab.exec("a", "nft list ruleset");
         rules.contains("chain count_handed") && !rules.contains("chain older")
@@ -154,7 +154,7 @@ fn a_way_is_known_by_its_answers_and_its_narrowest_place() {
     wait_until("the other host answers", || from_a().is_ok_and(|found| found.mtu.is_some()));
     let (found, _) = tried(&lab);
     assert_eq!((found.sent, found.times.len(), found.mtu), (10, 10, Some(1_500)), "{found:?}");
-    // Something on the way takes less, and does not say so.
+    // A hop on the path silently drops larger packets.
     for narrow in [1_400, 1_291] {
         lab.ip("switch", &format!("link set to-b mtu {narrow}"));
         let (found, _) = tried(&lab);

@@ -1,14 +1,14 @@
-//! A container on two networks, whose packets all leave by the first: whom it reaches, and as whom.
+//! Reachability and source addresses of a container on two networks that sends all packets through the first.
 
 use crate::lab::{
     A1, A3, AB_0, AB_1, Agent, B1, B2, B3, Lab, PORT, RESOLVER_A, SERVICE, intent_a, intent_b,
     serve, wait_until,
 };
 
-/// An address that a file gives to the service on the second network.
+/// The service's static address on the second network.
 const FIXED: &str = "172.28.5.5";
 
-/// Both hosts' agents, once the first has taken in who serves.
+/// Starts both agents, and waits until the first has applied the endpoints.
 fn agents(lab: &Lab, endpoint: &str) -> (Agent, Agent) {
     let agents = (lab.agent("a"), lab.agent("b"));
     agents.1.want(&intent_b());
@@ -31,7 +31,7 @@ fn want(agents: &(Agent, Agent), endpoint: &str) {
 fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() {
     let mut lab = Lab::new();
     lab.add_joined();
-    // The strict form of the kernel's check, as Red Hat's distributions have it.
+    // Strict reverse path filtering, as on Red Hat distributions.
     for host in ["a", "b"] {
         lab.exec(host, "sysctl -qw net.ipv4.conf.all.rp_filter=1");
     }
@@ -77,7 +77,7 @@ fn a_container_that_has_just_started_waits_until_its_host_knows_its_networks() {
     serve(&mut intent, &[B2]);
     let known = std::mem::take(&mut intent.containers);
     agents.0.want(&intent);
-    // A network that it is on by the address that it sends from needs no such knowledge.
+    // The network of its source address is reachable without that information.
     wait_until("the other host is reached", || lab.ask("ab", B1, PORT).is_ok());
     let error = lab.ask("ab", SERVICE, PORT).expect_err("nobody knows its networks");
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "it is not refused");

@@ -1,4 +1,4 @@
-//! Service addresses: who answers, who is seen asking, and what happens when endpoints leave.
+//! Service addresses: load balancing, source addresses, and endpoint removal.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -38,7 +38,7 @@ fn a_service_spreads_over_all_ready_endpoints_and_no_other() {
             }
             seen.len() >= 2
         });
-        // So that a third one would have shown itself: it would be missed with (2/3)^40.
+        // Enough tries to reveal a third endpoint: the chance of missing it is (2/3)^40.
         for _ in 0..40 {
             seen.insert(lab.ask(from, SERVICE, PORT).unwrap());
         }
@@ -49,7 +49,7 @@ fn a_service_spreads_over_all_ready_endpoints_and_no_other() {
     assert_eq!(answered.1, A1, "over UDP the asker is seen as well");
 }
 
-/// An address that a file gives to the service, in a network that is somebody else's outside.
+/// The service's static address, in a range that belongs to somebody else outside the cluster.
 const FIXED: &str = "172.28.5.5";
 
 #[test]
@@ -78,11 +78,11 @@ fn a_service_answers_at_the_address_of_a_file_on_its_network_alone() {
     }
     lab.check_answer(("b1", FIXED, PORT), "a2", B1);
     lab.check_answer(("a1", FIXED, PORT), "a2", A1);
-    // To a container of another network, and to the host, it is nothing of ours.
+    // For the host and for containers on other networks, this is an external address.
     for from in ["a3", "a"] {
         assert!(lab.ask(from, FIXED, PORT).is_err(), "{from} reaches {FIXED}");
     }
-    // A way out, as hosts have one, that nothing may be sent on.
+    // Add a default route, as real hosts have. Nothing may leak through it.
     lab.ip("a", &format!("route add default via {CLIENT}"));
     want(&[]);
     wait_until("it no longer answers", || lab.ask("a1", FIXED, PORT).is_err());
@@ -103,11 +103,11 @@ fn a_client_stays_with_one_endpoint_where_that_is_asked_for() {
     want(&[A2, A3, B1]);
     wait_until("an endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
     let answer = lab.ask("a1", SERVICE, PORT).unwrap();
-    // Any of three would have been another one before long: the same with (1/3)^40.
+    // Without affinity, the chance of always getting the same one of three is (1/3)^40.
     for _ in 0..40 {
         assert_eq!(lab.ask("a1", SERVICE, PORT).unwrap(), answer);
     }
-    // One that others leave is not left; one that goes is.
+    // The client keeps its endpoint when others are removed, and moves when its own is.
     let (who, _) = answer.clone();
     let all = [("a2", A2), ("a3", A3), ("b1", B1)];
     let theirs = all.iter().find(|(name, _)| *name == who).unwrap().1;
@@ -141,7 +141,7 @@ fn a_service_with_no_endpoint_refuses_at_once() {
     assert!(start.elapsed() < AT_ONCE);
 }
 
-/// As while one table takes the place of another: the kernel has the old one no more, and not yet the new.
+/// Simulates the moment in a table replacement when the kernel has neither the old nor the new one.
 #[test]
 fn what_no_rule_translates_is_dropped_while_there_is_an_endpoint_so_that_it_comes_again() {
     const PUBLISHED: u16 = 8080;
@@ -166,9 +166,9 @@ fn what_no_rule_translates_is_dropped_while_there_is_an_endpoint_so_that_it_come
     for (from, to, port) in ways {
         wait_until("it answers", || lab.ask(from, to, port).is_ok());
     }
-    // A way out, as hosts have one, that nothing may be sent on.
+    // Add a default route, as real hosts have. Nothing may leak through it.
     lab.ip("a", &format!("route add default via {CLIENT}"));
-    // Nobody mends it then.
+    // Stop the agent so that it does not repair the rules.
     drop(a);
     for chain in ["nat_prerouting", "nat_output"] {
         lab.exec("a", &format!("nft flush chain ip muster {chain}"));
@@ -196,7 +196,7 @@ fn a_connection_is_dropped_while_it_is_unknown_who_shares_a_network() {
     let (a, b) = agents(&lab, &[]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
     lab.check_refused("a1", B2, PORT);
-    // Nobody mends it then.
+    // Stop the agents so that they do not repair the rules.
     drop((a, b));
     for host in ["a", "b"] {
         for set in ["same_network", "sets_filled"] {
@@ -223,7 +223,7 @@ fn containers_of_different_hosts_see_each_other_s_addresses() {
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
     lab.check_answer(("a1", B1, PORT), "b1", A1);
     lab.check_answer(("b1", A2, PORT), "a2", B1);
-    // The host itself is let in over there by its pool address.
+    // The other host accepts this one by its pool address.
     lab.check_answer(("a", B1, PORT), "b1", RESOLVER_A);
 }
 
@@ -233,13 +233,13 @@ fn containers_that_share_no_network_do_not_reach_each_other() {
     let agents = agents(&lab, &[B1]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
     lab.check_refused("a3", B1, PORT);
-    // By its address the service is not reached either; the refusal gets lost in the translation.
+    // The service address is unreachable too. The refusal is lost in NAT.
     assert!(lab.ask("a3", SERVICE, PORT).is_err());
     lab.check_refused("a3", A1, PORT);
     wait_until("the other host keeps its side apart as well", || {
         lab.ask("b1", A3, PORT).is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionRefused)
     });
-    // A container that takes a host's address for its own gets nowhere with it.
+    // A container that spoofs a host's address is blocked.
     lab.ip("a3", &format!("address add {RESOLVER_A}/32 dev eth0"));
     let from = (RESOLVER_A.parse::<std::net::Ipv4Addr>().unwrap(), 0);
     let udp = lab.inside("a3", || std::net::UdpSocket::bind(from).unwrap());
@@ -254,7 +254,7 @@ fn bridges_of_one_host_stay_apart_and_containers_have_a_way_out() {
     let _agents = agents(&lab, &[]);
     wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
     assert!(lab.ask("a1", A3, PORT).is_err(), "another network of the same host");
-    // Somebody outside the cluster sees the host.
+    // An external server sees the host's address.
     let outside = lab.inside("client", || std::net::TcpListener::bind("0.0.0.0:7000").unwrap());
     let asked = lab.inside("a1", || {
         std::net::TcpStream::connect((crate::lab::CLIENT, 7000)).map(|stream| stream.peer_addr())
@@ -262,7 +262,7 @@ fn bridges_of_one_host_stay_apart_and_containers_have_a_way_out() {
     assert!(asked.is_ok(), "{asked:?}");
     let (_, from) = outside.accept().unwrap();
     assert_eq!(from.ip().to_string(), crate::lab::HOST_A);
-    // What nobody in the pool has is refused and not sent to a router.
+    // Unassigned pool addresses are refused, not forwarded to a router.
     lab.ip("a", &format!("route add default via {HOST_B}"));
     let start = std::time::Instant::now();
     assert!(lab.ask("a", "10.215.0.1", PORT).is_err());
@@ -289,8 +289,8 @@ fn standing_connections_survive_changes_and_udp_moves_to_who_is_left() {
     assert!(connection.is_alive(), "a connection that stands is not cut");
 }
 
-/// The kernel remembers a connection that was reset for 10 s, and what comes from the same port meanwhile
-/// takes the same way.
+/// The kernel tracks a reset connection for 10 s, and routes packets from the same source port the same way during that
+/// time.
 #[test]
 fn a_connection_from_the_port_of_one_that_was_reset_goes_to_who_is_left() {
     const FROM: u16 = 50_123;
@@ -301,7 +301,7 @@ fn a_connection_from_the_port_of_one_that_was_reset_goes_to_who_is_left() {
     let connect = || lab.connect_from("a1", FROM, SERVICE, OTHER_PORT);
     let listen = |host| lab.inside(host, || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
     let (goes, _stays) = (listen("a2"), listen("b1"));
-    // Who closes without having read all there is resets.
+    // Closing with unread data sends a reset.
     let mut connection = connect().unwrap();
     connection.write_all(b"unread").unwrap();
     let accepted = goes.accept().unwrap().0;
@@ -326,7 +326,7 @@ fn an_agent_that_stops_leaves_the_network_as_it_is() {
     drop(agents);
     assert!(connection.is_alive());
     lab.check_answer(("a1", SERVICE, PORT), "b1", A1);
-    // The next one finds everything in place and cuts nothing.
+    // The next agent finds everything in place and breaks no connection.
     let _agents = self::agents(&lab, &[A2]);
     wait_until("the new endpoint answers", || {
         lab.ask("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "a2")

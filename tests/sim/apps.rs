@@ -1,4 +1,4 @@
-//! The images and apps of the runs.
+//! Images and apps used by the scenarios.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,7 +47,7 @@ pub(crate) fn registry() -> Vec<(&'static str, FakeImage)> {
     vec![("slow:1", FakeImage::new(Behaviour::default()))]
 }
 
-/// The app of the runs.
+/// Name of the app that the scenarios deploy.
 pub(crate) fn shop_name() -> AppName {
     AppName::from("shop")
 }
@@ -57,7 +57,7 @@ pub(crate) fn shop(replicas: u32, tag: &str) -> Revision {
     shop_of("app:1", replicas, tag)
 }
 
-/// The same from another image.
+/// Like [`shop`], with a different image.
 pub(crate) fn shop_of(image: &str, replicas: u32, tag: &str) -> Revision {
     let environment = BTreeMap::from([("TAG".to_owned(), tag.to_owned())]);
     let web = ContainerSpec { image: image.to_owned(), environment, ..ContainerSpec::default() };
@@ -91,7 +91,7 @@ pub(crate) fn shop_of(image: &str, replicas: u32, tag: &str) -> Revision {
     }
 }
 
-/// A check that is asked every second, and fails after two bad answers.
+/// A check that runs every second and fails after two bad responses.
 pub(crate) fn check() -> Check {
     Check {
         ask: Ask::Tcp { port: 80 },
@@ -103,7 +103,7 @@ pub(crate) fn check() -> Check {
     }
 }
 
-/// Says what is asked of the replicas of `web`.
+/// Sets the probes of `web`.
 pub(crate) fn asked(mut revision: Revision, ready: Option<Check>, live: Option<Check>) -> Revision {
     let web = revision.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
     web.checks = Checks { ready, live };
@@ -117,7 +117,7 @@ pub(crate) fn updated_by(mut revision: Revision, update: UpdatePolicy) -> Revisi
     revision
 }
 
-/// The shop with a service whose containers join the network of `web`'s.
+/// The shop with a service that joins `web`'s network namespace.
 pub(crate) fn shop_with_companion(replicas: u32, tag: &str) -> Revision {
     let mut shop = shop(replicas, "1");
     let environment = BTreeMap::from([("TAG".to_owned(), tag.to_owned())]);
@@ -154,7 +154,7 @@ pub(crate) fn shop_with_members(tag: &str) -> Revision {
     shop
 }
 
-/// The app taken down.
+/// Returns the revision that takes the app down.
 pub(crate) fn removed(intent: Intent) -> Revision {
     Revision {
         app: shop_name(),

@@ -1,5 +1,5 @@
-//! A host that is back gets its share again: one replica at a time, while all others serve, and then
-//! nothing moves any more.
+//! Rebalancing: a returning host gets its share back, one replica at a time while all others keep serving. After that,
+//! placement is stable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,13 +11,13 @@ use crate::checks;
 use crate::run::Run;
 use crate::world::World;
 
-/// Longest wait for one move: everything has to be ready for a minute before it.
+/// Timeout for one move, which only starts after everything has been ready for a minute.
 const EACH: Duration = Duration::from_secs(90);
 
-/// Longest time until a copy that does not come up is given up: one that says nothing has ten minutes.
+/// Timeout for abandoning a replica that fails to start. One that reports nothing gets ten minutes.
 const GIVEN_UP: Duration = Duration::from_secs(660);
 
-/// Longest wait for the replicas of a dead host to serve elsewhere.
+/// Timeout for a dead host's replicas to serve elsewhere.
 const TAKEN_OVER: Duration = Duration::from_secs(60);
 
 fn expect_taken_over(run: &mut Run, replicas: u32) {
@@ -61,8 +61,8 @@ pub(crate) fn returns(run: &mut Run) {
     assert_eq!(run.web(), after, "something moved when all was even");
 }
 
-/// While a host is away, all replicas are on the other one. When it is back, one of them moves within seconds,
-/// not after the minute that other moves wait for.
+/// While one host is down, the other runs all replicas. When it returns, one replica moves within seconds, without the
+/// usual one-minute delay.
 pub(crate) fn exposed(run: &mut Run) {
     run.up(&crate::apps::shop(4, "1"), "scale");
     run.expect_settled("with four replicas on two hosts");
@@ -83,8 +83,8 @@ pub(crate) fn exposed(run: &mut Run) {
     run.world.floor = None;
 }
 
-/// A host comes back on which no copy comes up: what is tried there is given up, all that serves goes on,
-/// and once the host is mended it gets its share after all.
+/// A returning host cannot start any replica. Moves to it are abandoned without disturbing serving replicas, and it
+/// gets its share once it is repaired.
 pub(crate) fn bad_host(run: &mut Run) {
     let wanted = 2 * run.n();
     run.up(&crate::apps::shop(wanted as u32, "1"), "scale");
@@ -97,7 +97,7 @@ pub(crate) fn bad_host(run: &mut Run) {
         let found = images.iter().find(|(one, _)| *one == name);
         found.expect("it is one of them").1.clone()
     };
-    // The last one is never well, and never ill either.
+    // The last one never becomes healthy or unhealthy.
     let health = FakeHealth { after: Duration::from_secs(86_400), verdict: Health::Healthy };
     let never = Behaviour { health: Some(health), ..image("app:1").behaviour };
     let bad = [image("sick:1"), image("crash:1"), FakeImage::new(never)];
@@ -140,7 +140,7 @@ fn plan(world: &World) -> Option<&Plan> {
     world.running().next()?.core.as_ref()?.state().plan(&Run::app())
 }
 
-/// How many more the fullest host has than the emptiest one.
+/// Returns the difference in replica count between the fullest and the emptiest host.
 fn difference(web: &[&Assignment], n_hosts: usize) -> usize {
     let mut on: BTreeMap<&HostId, usize> = BTreeMap::new();
     for assignment in web {

@@ -1,5 +1,4 @@
-//! What must hold: some things after every event, others once all faults are over and time has
-//! passed.
+//! Invariants. Some are checked after every event, others once all faults have ended and the cluster has settled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -15,7 +14,7 @@ use crate::apps::shop_name;
 use crate::met::Met;
 use crate::world::World;
 
-/// After every event, on whatever is running anywhere, agents or not.
+/// Checks all running containers after every event, whether or not their agents are up.
 pub(crate) fn always(world: &mut World) {
     let now = world.now;
     let cut = world.apart || world.met.partitions + world.met.one_way + world.met.pauses > 0;
@@ -33,8 +32,8 @@ pub(crate) fn always(world: &mut World) {
             if new && container.replica.service.as_str() == "web" {
                 web = Some(container.replica.clone());
             }
-            // A coordinator that dies before it told anybody leaves a container that never counted, and
-            // that does not run when its host comes back.
+            // A coordinator that dies before publishing its plan leaves an orphaned container, which is not running
+            // when the host returns.
             if container.state != ContainerState::Running {
                 continue;
             }
@@ -60,7 +59,7 @@ pub(crate) fn always(world: &mut World) {
     assert_eq!(early, None, "it was made before `migrate` had completed, at {now:?}");
 }
 
-/// The kernel of every host whose agent runs leads to so many replicas of `web` that do serve.
+/// Asserts that every host with a running agent routes to at least `floor` serving replicas of `web`.
 pub(crate) fn floor(world: &World, floor: usize) {
     let good: BTreeSet<Ipv4Addr> = world
         .running_of("web")
@@ -79,7 +78,7 @@ pub(crate) fn floor(world: &World, floor: usize) {
     }
 }
 
-/// A container that serves is stopped: no kernel of a host that lives leads to it any more.
+/// Asserts that no live host still routes to a serving container when it is stopped.
 pub(crate) fn nobody_sends_to(world: &mut World, on: usize, id: &str) {
     let Met { partitions, one_way, pauses, flaps, crashes, deaths, .. } = world.met;
     let disturbed = partitions + one_way + pauses + flaps + crashes + deaths > 0;
@@ -104,8 +103,8 @@ pub(crate) fn nobody_sends_to(world: &mut World, on: usize, id: &str) {
     }
 }
 
-/// A container that is new on a host is of no older Generation than the ones before it. Returns
-/// whether it is new.
+/// Asserts that a new container's generation is not older than its predecessors' on the same host. Returns true if the
+/// container is new.
 fn never_back(
     made: &mut BTreeMap<ReplicaId, (Generation, String)>,
     container: &muster::model::Container,
@@ -113,7 +112,7 @@ fn never_back(
 ) -> bool {
     let known = made.entry(container.replica.clone()).or_default();
     let (generation, id) = (container.generation, container.id.clone());
-    // Ids of a fake engine rise, so an older container is not a new one.
+    // The fake engine's ids increase, so a lower id cannot be a new container.
     let new = id > known.1;
     if new {
         let replica = &container.replica;
@@ -124,7 +123,7 @@ fn never_back(
     new
 }
 
-/// Whether every running agent sees everything as wanted.
+/// Returns true if every running agent sees the desired state.
 pub(crate) fn settled(world: &World, app: &AppName) -> bool {
     world.running().all(|host| {
         let core = host.core.as_ref().expect("it runs");
@@ -135,7 +134,7 @@ pub(crate) fn settled(world: &World, app: &AppName) -> bool {
     })
 }
 
-/// What each running agent holds, in short, when all hold the same and take each other for alive.
+/// Returns true if all running agents have the same state and consider each other alive.
 pub(crate) fn agree(world: &World) -> bool {
     let cores = || world.running().map(|host| host.core.as_ref().expect("it runs"));
     let Some(first) = cores().next() else { return true };
@@ -147,7 +146,7 @@ pub(crate) fn agree(world: &World) -> bool {
     })
 }
 
-/// Assignments of `web` in the plan that counts for a host, whose host it thinks may be sent traffic.
+/// Counts the `web` assignments in a host's current plan that are on hosts it considers routable.
 pub(crate) fn serving(world: &World, host: usize, app: &AppName) -> u32 {
     let Some(core) = &world.hosts[host].core else { return 0 };
     let view = core.view();
@@ -156,8 +155,8 @@ pub(crate) fn serving(world: &World, host: usize, app: &AppName) -> u32 {
     assignments.unwrap_or_default().iter().filter(web).count() as u32
 }
 
-/// Once settled: every running agent holds the same, what runs is what is planned, and names and
-/// addresses lead there.
+/// Asserts, once settled, that all running agents have the same state, that the containers match the plan, and that
+/// names and addresses resolve to them.
 pub(crate) fn converged(world: &World, app: &AppName) {
     let first = world.running().next().expect("some agent runs");
     let first_core = first.core.as_ref().expect("it runs");
@@ -169,8 +168,8 @@ pub(crate) fn converged(world: &World, app: &AppName) {
         assert_eq!(same, Some(revision.id()), "{} runs another Revision", host.name);
         assert_eq!(core.state().plan(app), Some(plan), "{} holds another Plan", host.name);
         let next = muster::logic::plan::plan(&core.view(), app, revision);
-        // Since when all is calm each host knows by itself, so another one than the coordinator may think
-        // that it is time to even out.
+        // Each host tracks on its own how long the cluster has been stable, so a host other than the coordinator may
+        // think that a rebalance is due.
         let is_coordinator = *core.coordinator(app) == host.id;
         let next = next.filter(|next| is_coordinator || !evens_out(plan, next));
         assert_eq!(next, None, "planning a converged state gives a Plan on {}", host.name);
@@ -226,7 +225,7 @@ pub(crate) fn converged(world: &World, app: &AppName) {
     }
 }
 
-/// Whether a plan only moves one replica to where there are fewer.
+/// Returns true if a plan only moves one replica to a host with fewer replicas.
 fn evens_out(before: &Plan, next: &Plan) -> bool {
     let stays = |a: &&Assignment| before.assignments.contains(a);
     let outgoing = next.assignments.iter().filter(|a| a.outgoing).count();

@@ -1,5 +1,5 @@
-//! Hosts that are cut off, or whose agents stand still, long enough for others to take their replicas over.
-//! What ran through it without a break is neither stopped nor started again, on either side.
+//! Partitions and agent pauses that last long enough to trigger failover. Containers that ran throughout are neither
+//! stopped nor restarted, on either side.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn with_global(replicas: u32) -> Revision {
     revision
 }
 
-/// What runs on all hosts: host, container, and when it was started.
+/// Returns the host, id and start time of every running container.
 fn running(run: &Run) -> BTreeSet<(String, String, i64)> {
     let hosts = run.world.hosts.iter();
     let all = hosts.flat_map(|host| {
@@ -43,7 +43,7 @@ fn begin(run: &mut Run) -> BTreeSet<(String, String, i64)> {
     running(run)
 }
 
-/// Cuts the cluster into two parts for 5 to 30 s, three times.
+/// Partitions the cluster three times, for 5 to 30 s each.
 pub(crate) fn short(run: &mut Run) {
     let before = begin(run);
     for _ in 0..3 {
@@ -54,7 +54,7 @@ pub(crate) fn short(run: &mut Run) {
         run.world.run_for(time);
         expect_untouched(run, &before, &format!("during a cut of {time:?}"));
         run.world.wires.cut.clear();
-        // From one cut to the next, sometimes before all is as it was.
+        // The next partition sometimes starts before the cluster has recovered.
         let time = run.millis(100, 20_000);
         run.world.run_for(time);
         expect_untouched(run, &before, "after a cut");
@@ -64,7 +64,7 @@ pub(crate) fn short(run: &mut Run) {
     assert_eq!(running(run).len(), before.len(), "something runs twice: {}", run.describe());
 }
 
-/// Stops an agent for so long that others take its replicas over.
+/// Pauses an agent long enough for its replicas to fail over.
 pub(crate) fn long_pause(run: &mut Run) {
     let before = begin(run);
     let victim = run.any();

@@ -1,5 +1,5 @@
-//! Random orders of commands and faults, on two apps that mount the same volume. Their containers append numbered
-//! writes, and these must hold throughout:
+//! Random sequences of commands and faults on two apps that mount the same volume. Their containers append numbered
+//! writes, and these invariants must hold throughout:
 //!
 //! 1. Every confirmed write stays on disk and visible to containers, unless a command announced its loss.
 //! 2. The volume is written on one host at a time ([`crate::checks`]).
@@ -29,10 +29,10 @@ use crate::world::World;
 /// Seeds in `make test`.
 pub(crate) const SEEDS: u64 = 40;
 const VOLUME: &str = "shop_data";
-/// The version of a Compose file in which the app has a volume of another name.
+/// The Compose file version that renames the app's volume.
 const RENAMED: u32 = 3;
 const N_HOSTS: usize = 3;
-/// Steps of a sequence.
+/// Steps per sequence.
 const N_STEPS: usize = 24;
 /// Time between two writes of a container.
 const TICK: Duration = Duration::from_millis(500);
@@ -75,7 +75,7 @@ enum Action {
     PowerOff(usize),
     Isolate(usize),
     KillAgent(usize),
-    /// Stops an agent for half a minute. Its containers go on.
+    /// Pauses an agent for 30 s. Its containers keep running.
     HangAgent(usize),
     FillDisk(usize),
     /// Ends all faults.
@@ -85,7 +85,7 @@ enum Action {
 /// The host on which a command runs, the command or fault, and the milliseconds until the next step.
 type Step = (usize, Action, u64);
 
-/// The cluster, and what it has promised.
+/// The cluster, and the writes that it has confirmed.
 struct Model {
     world: World,
     /// Writes that must not be lost.
@@ -100,7 +100,7 @@ struct Model {
     settled_since: Moment,
     n_ticks: u32,
     n_writes: u32,
-    /// What was last printed about each host, if anything is.
+    /// The last trace output for each host, or `None` if tracing is off.
     traced: Option<[String; N_HOSTS]>,
 }
 
@@ -163,7 +163,7 @@ impl Model {
         ends.fold(self.world.now, Moment::max).since(self.world.now)
     }
 
-    /// Lets time pass, while containers write and agents tend volumes.
+    /// Advances time while containers write and agents reconcile volumes.
     fn pass(&mut self, time: Duration) {
         let until = self.world.now + time;
         while self.world.now < until {
@@ -230,7 +230,7 @@ impl Model {
             return;
         }
         let writes = self.world.contents.volumes.entry((host, VOLUME.to_owned())).or_default();
-        // Whatever has the last write has all earlier ones, since this was checked before each.
+        // A copy with the last write has all earlier ones, since this check precedes each write.
         let lost = self.confirmed.last().filter(|last| !self.is_doomed && !writes.contains(last));
         assert_eq!(lost, None, "a container on host {host} lacks a confirmed write");
         self.n_writes += 1;
@@ -296,7 +296,7 @@ impl Model {
             Action::Up(app, version) => self.up(at, app, version),
             Action::Down(app) => self.down(at, app, Intent::Remove),
             Action::DownWithVolumes(app) => {
-                // A container that is cut off would go on writing data that the user has given up.
+                // A partitioned container would keep writing data that the user has discarded.
                 self.mend(false);
                 self.pass(self.hang_left() + Duration::from_secs(15));
                 self.down(at, app, Intent::RemoveWithVolumes)
@@ -361,7 +361,7 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
     for host in model.members() {
         model.set_availability(at, host, Availability::Active);
     }
-    // If it started just as a move began, it holds that up.
+    // If it started just as a move began, it blocks the move.
     model.act(0, Action::Down(App::Blog));
     let runs_again = (0..6).any(|attempt| {
         if attempt == 4 && model.confirmed.is_empty() {
@@ -376,14 +376,14 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
     accepted
 }
 
-/// Returns why steps fail, if they do.
+/// Returns the failure message if the steps fail.
 fn failure(seed: u64, steps: &[Step]) -> Option<String> {
     let panic = catch_unwind(|| run(seed, steps, false)).err()?;
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     Some(text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default())
 }
 
-/// Leaves out steps for as long as the rest still fails.
+/// Removes steps as long as the sequence still fails.
 fn shrink(seed: u64, mut steps: Vec<Step>) -> Vec<Step> {
     for size in [8, 4, 2, 1, 1] {
         let mut end = steps.len();

@@ -1,5 +1,5 @@
-//! The disk of one host: the real store over files in memory, which lose power in the middle of
-//! writes. What was not synced when the agent or its machine dies is lost, whole or in part.
+//! A host's disk: the real store on in-memory files that can lose power mid-write. Unsynced data is lost, wholly or
+//! partly, when the agent or its machine dies.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,12 +21,12 @@ pub(crate) struct Disk {
     lazy: u64,
     /// Records that may have been lost in crashes.
     pub(crate) lost: u64,
-    /// Starts at which the store said that the disk had lost something.
+    /// Number of starts at which the store reported data loss.
     pub(crate) damaged: u64,
 }
 
 impl Disk {
-    /// A disk that knows these members.
+    /// Creates a disk with these peers stored.
     pub(crate) fn of(peers: &[(HostId, SocketAddr)]) -> Self {
         let mut disk = Self::default();
         let (mut journal, _) =
@@ -40,7 +40,7 @@ impl Disk {
         disk
     }
 
-    /// What an agent finds that starts now.
+    /// Returns the state that a starting agent loads.
     pub(crate) fn start(&mut self) -> Saved {
         let (mut journal, damaged) =
             Journal::open(self.files.clone(), Encryption::default()).expect("it opens");
@@ -50,8 +50,7 @@ impl Disk {
         saved
     }
 
-    /// Writes a record; a durable one brings those before it onto the disk as well. Returns
-    /// whether the disk took it.
+    /// Writes a record, and returns true on success. A durable write also syncs all earlier ones.
     pub(crate) fn write(&mut self, write: &StoreWrite, durable: bool) -> bool {
         let Some(journal) = &mut self.journal else { return false };
         let mut batch = Batch::default();
@@ -61,12 +60,12 @@ impl Disk {
         taken
     }
 
-    /// Writes what was refused before. Returns whether the disk took it.
+    /// Retries failed writes. Returns true on success.
     pub(crate) fn write_again(&mut self) -> bool {
         self.journal.as_mut().is_some_and(|journal| journal.write(Batch::default(), true).is_ok())
     }
 
-    /// Writes a record, or forgets it when the disk does not take it. Returns whether it did.
+    /// Writes a record, and discards it if the write fails. Returns true on success.
     pub(crate) fn write_or_refuse(&mut self, write: &StoreWrite) -> bool {
         let Some(journal) = &mut self.journal else { return false };
         let mut batch = Batch::default();
@@ -74,7 +73,7 @@ impl Disk {
         journal.commit(&batch, true).is_ok()
     }
 
-    /// The agent is gone, and what it had not synced may be.
+    /// Simulates an agent crash, which may lose unsynced writes.
     pub(crate) fn crash(&mut self, rng: &mut Rng) {
         self.journal = None;
         self.lost += std::mem::take(&mut self.lazy);
@@ -85,7 +84,7 @@ impl Disk {
 /// A table that no record uses.
 const TABLE: u8 = 200;
 
-/// Values are as long as they are high, which decides when a new generation is begun.
+/// A value's length depends on `n`, which determines when a new generation starts.
 fn value(n: u64) -> Vec<u8> {
     n.to_string().repeat(if n.is_multiple_of(40) { 60_000 } else { 40 }).into_bytes()
 }
@@ -99,9 +98,9 @@ fn contents(journal: &Journal<FakeFiles>) -> BTreeMap<String, Vec<u8>> {
     entries.map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// Changes a store until the power goes at some call, again and again, and expects each time what
-/// was there after one of the changes, and none that was acknowledged to be missing. Encryption is
-/// turned on and off meanwhile, so that the power also goes while the files are converted.
+/// Repeatedly modifies a store and cuts the power at a random call. Each time, the store must recover to the state
+/// after one of the changes, with no acknowledged change missing. Encryption is toggled along the way, so that power
+/// cuts also hit the file conversion.
 pub(crate) fn cut_power(seed: u64, cuts: u64) {
     let mut rng = Rng::new(seed);
     let files = FakeFiles::default();
@@ -110,7 +109,7 @@ pub(crate) fn cut_power(seed: u64, cuts: u64) {
     let mut state: BTreeMap<String, u64> = BTreeMap::new();
     let mut n = 0;
     for cut in 0..cuts {
-        // While it is opened, or at some change.
+        // The power fails either while the store opens or during a change.
         files.power_for(1 + rng.below(60));
         let encryption = &either[rng.below(2) as usize];
         let Ok((mut journal, damaged)) = Journal::open(files.clone(), encryption.clone()) else {
@@ -123,7 +122,7 @@ pub(crate) fn cut_power(seed: u64, cuts: u64) {
             contents(&journal) == expected(&state),
             "seed {seed}: before cut {cut} it was another state"
         );
-        // What may be found next: the state that was synced last, or a later one.
+        // Valid states after recovery: the last synced one, or any later one.
         let mut possible = vec![state.clone()];
         loop {
             n += 1;

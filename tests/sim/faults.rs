@@ -1,5 +1,5 @@
-//! Faults of disks, of power and of people, drawn from the seed. What a scenario of `scenario` does
-//! to hosts and wires, these do to what a host keeps and to what it is told.
+//! Seeded disk, power and user faults. While `scenario` disrupts hosts and links, these scenarios disrupt a host's
+//! stored state and its inputs.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::checks::{serving, settled};
 use crate::run::{LONG, Run};
 use crate::world::Told;
 
-/// Power goes in the middle of a write to the disk, again and again, while apps change.
+/// Repeatedly cuts the power during disk writes while apps change.
 pub(crate) fn power_cuts(run: &mut Run) {
     for round in 0..6 {
         let victim = run.any();
@@ -37,10 +37,10 @@ pub(crate) fn power_cuts(run: &mut Run) {
     run.expect_settled("after power cuts");
 }
 
-/// Bytes of a file with which some change is left of it.
+/// Minimum size in bytes at which a truncated file still contains a change.
 const SOMETHING_LEFT: usize = 1024;
 
-/// What one disk keeps is cut short, or bits of it flip, while its host is off.
+/// Truncates a disk's data or flips bits in it while its host is off.
 pub(crate) fn damaged_disks(run: &mut Run) {
     for round in 0..2 {
         let victim = run.any();
@@ -50,8 +50,8 @@ pub(crate) fn damaged_disks(run: &mut Run) {
         run.world.power_off(victim);
         let (cut, draw) = (run.rng.below(2) == 0, run.rng.next_u64());
         run.world.hosts[victim].disk.files.damage(|newest| {
-            // Of a file that is cut before its first change nothing is left, and an agent refuses to
-            // start from it: tests of the journal show that.
+            // A file truncated before its first change has no usable content, and the agent refuses to start from it.
+            // The journal tests cover that case.
             let least = if cut { newest.len().min(SOMETHING_LEFT) } else { 0 };
             let at = least + (draw % (newest.len() - least).max(1) as u64) as usize;
             if cut {
@@ -68,8 +68,8 @@ pub(crate) fn damaged_disks(run: &mut Run) {
     }
 }
 
-/// All disks are full, or read-only: changes are refused, what runs goes on and is restarted, and
-/// when there is room again all is as before.
+/// All disks are full or read-only. Changes are rejected, but containers keep running and are still restarted. The
+/// cluster recovers once the disks are writable again.
 pub(crate) fn refusing_disks(run: &mut Run) {
     let full = run.rng.below(2) == 0;
     for host in &run.world.hosts {
@@ -88,7 +88,7 @@ pub(crate) fn refusing_disks(run: &mut Run) {
     }
     let victim = run.any();
     kill_all(run, victim);
-    // No host tells the others what it decides now, so they need not hold the same.
+    // Hosts do not gossip their decisions now, so their state may differ.
     let app = Run::app();
     let done = run.world.wait_for(LONG, |world| settled(world, &app)).is_some();
     assert!(done, "not settled with disks that refuse everything: {}", run.describe());
@@ -100,7 +100,7 @@ pub(crate) fn refusing_disks(run: &mut Run) {
     run.expect_settled("after the disks had room again");
 }
 
-/// Disks fail to sync, now and then; then the power goes.
+/// Disk syncs fail intermittently, followed by a power cut.
 pub(crate) fn failing_syncs(run: &mut Run) {
     for round in 0..8 {
         let victim = run.any();
@@ -136,7 +136,7 @@ pub(crate) fn flapping_link(run: &mut Run) {
     run.expect_settled("after a link flapped");
 }
 
-/// All hosts lose power; they come back in any order, all but one.
+/// All hosts lose power, and all but one return in random order.
 pub(crate) fn cold_start(run: &mut Run) {
     let data = run.world.host_with("db");
     let others: Vec<usize> = (0..run.n()).filter(|host| *host != data).collect();
@@ -150,7 +150,7 @@ pub(crate) fn cold_start(run: &mut Run) {
     for host in order {
         let wait = run.millis(0, 8_000);
         run.world.run_for(wait);
-        // Clocks without a battery begin anywhere.
+        // Clocks without a battery start at an arbitrary time.
         run.world.hosts[host].wall_error = run.rng.below(4_000_000_000) as i64 - 1_800_000_000;
         run.world.power_on(host);
     }
@@ -166,7 +166,7 @@ pub(crate) fn cold_start(run: &mut Run) {
     run.expect_settled("after the last host came back");
 }
 
-/// Two people change the app at the same moment, having seen the same: one is told.
+/// Two users change the app concurrently from the same revision. One of them gets a conflict.
 pub(crate) fn two_ups_at_once(run: &mut Run) {
     for round in 0..3 {
         let (one, other) = (run.any(), run.any());
@@ -185,8 +185,8 @@ pub(crate) fn two_ups_at_once(run: &mut Run) {
     }
 }
 
-/// The agent of the coordinator is killed at each step of an update, and the next one goes on: never are
-/// fewer copies up than asked for, nor more made than one that starts and one that ends above that.
+/// Kills the coordinator's agent at each step of an update, and its successor continues. The desired number of replicas
+/// is always up, with at most two extra containers: one starting and one stopping.
 pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
     const WANTED: usize = 3;
     let first = run.rng.below(6) as usize;
@@ -198,7 +198,7 @@ pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
             run.world.run_for(Duration::from_millis(50));
             let up = run.world.running_of("web").count();
             assert!(up >= WANTED, "{up} copies run at step {step}: {}", run.describe());
-            // What runs beside a killed agent goes on, whatever is decided of it.
+            // A killed agent's containers keep running, regardless of the plan.
             let coordinator = killed.map(|(coordinator, _)| coordinator);
             let made = run.world.made_of("web", coordinator);
             assert!(made <= WANTED + 2, "{made} copies at step {step}: {}", run.describe());
@@ -221,16 +221,16 @@ pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
     }
 }
 
-/// An app is taken down while a host that runs it is away; half a year later the host is back.
+/// An app is taken down while one of its hosts is offline. The host returns six months later.
 ///
-/// Nothing in the state is ever dropped by age, so the half year is a jump of all clocks of people,
-/// and ten minutes of the clock that decides.
+/// No state ever expires by age, so the six months are simulated as a jump of all wall clocks plus ten minutes of
+/// monotonic time.
 pub(crate) fn deleted_while_away(run: &mut Run) {
     const HALF_A_YEAR: i64 = 182 * 24 * 3600;
     let away = run.any();
     let by_agent = run.rng.below(2) == 0;
     if by_agent {
-        // Its containers run on all the while.
+        // Its containers keep running throughout.
         run.world.kill_agent(away);
     } else {
         run.world.power_off(away);
@@ -257,7 +257,7 @@ pub(crate) fn deleted_while_away(run: &mut Run) {
     run.world.met.returns += 1;
 }
 
-/// Wall clocks jump by an hour, by ten years, to 1970, on hosts that run and on hosts that start.
+/// Wall clocks jump by an hour, by ten years or to 1970, on both running and starting hosts.
 pub(crate) fn clocks_jump(run: &mut Run) {
     const HOUR: i64 = 3600;
     const TEN_YEARS: i64 = 10 * 365 * 24 * HOUR;
@@ -280,7 +280,7 @@ pub(crate) fn clocks_jump(run: &mut Run) {
     run.expect_settled("with clocks that are wrong");
 }
 
-/// An engine hangs or is gone for a while: its host stays alive, others go on.
+/// An engine hangs or disappears for a while. Its host stays alive, and the others keep working.
 pub(crate) fn engine_away(run: &mut Run) {
     let victim = run.any();
     let now = run.world.now;
@@ -321,7 +321,7 @@ pub(crate) fn engine_stops(run: &mut Run) {
     run.expect_settled("after a stopped engine came back");
 }
 
-/// A tenth of all messages comes twice.
+/// Duplicates 10 % of all messages.
 pub(crate) fn duplicates(run: &mut Run) {
     run.world.wires.duplicate = 100;
     for replicas in [5, 2] {
@@ -330,7 +330,7 @@ pub(crate) fn duplicates(run: &mut Run) {
     }
 }
 
-/// A quarter of all messages is overtaken by later ones, by up to half a second.
+/// Reorders 25 % of all messages by delaying them for up to 500 ms.
 pub(crate) fn reorder(run: &mut Run) {
     run.world.wires.late = 250;
     for replicas in [5, 2] {

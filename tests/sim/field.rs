@@ -1,5 +1,5 @@
-//! Membership alone, of many hosts for many hours: what the figures of detection and of false deaths
-//! are measured on. The machines are the real ones; records, plans and engines are left out.
+//! Simulates only membership, for many hosts over many hours, to measure failure detection and false positives. Uses
+//! the real state machines, without records, plans or engines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use muster::model::{HostId, Liveness, Moment};
 
 use crate::world::{KNOCK_LIMIT, address, host_id};
 
-/// Time between two exchanges of all that is known of members, as in the core.
+/// Interval between full membership syncs, as in the core.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
-/// What a lost packet of a stream costs until it is sent again.
+/// Delay until a lost stream packet is retransmitted.
 const RETRANSMIT: Duration = Duration::from_millis(50);
-/// A knock that is lost is repeated by the kernel after this.
+/// Delay until the kernel retransmits a lost TCP probe.
 const SYN_AGAIN: Duration = Duration::from_secs(1);
 
-/// What the network loses, of a million packets.
+/// Packet loss model. Rates are per million packets.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Loss {
-    /// Each packet for itself.
+    /// Each packet is lost independently.
     Even(u64),
-    /// Bursts (Gilbert 1960, Elliott 1963): each direction of a pair is good or bad for a while.
-    /// The times are the means of geometric ones.
+    /// Burst loss (Gilbert 1960, Elliott 1963): each direction of a link alternates between good and bad. The durations
+    /// are means of geometric distributions.
     Bursts {
         /// How long it stays good.
         good: Duration,
         /// How long it stays bad.
         bad: Duration,
-        /// Lost of a million while bad; nothing is lost while good.
+        /// Losses per million while bad. Nothing is lost while good.
         lost: u64,
     },
 }
@@ -46,7 +46,7 @@ struct Seat {
     machine: Option<Membership>,
     wakes_at: Moment,
     next_sync: Moment,
-    /// Its machine's count of changes when it was last looked at.
+    /// The state machine's change count at the last check.
     changes: u64,
 }
 
@@ -57,19 +57,19 @@ pub(crate) struct Field {
     ids: Vec<HostId>,
     index: BTreeMap<HostId, usize>,
     loss: Loss,
-    /// Until when a direction is in the state it is in, and whether that is bad.
+    /// For each direction: when its current state ends, and whether that state is bad.
     weather: BTreeMap<(usize, usize), (Moment, bool)>,
     rng: Rng,
     queue: BTreeMap<(Moment, u64), What>,
     next_item: u64,
     /// Datagrams sent.
     pub(crate) datagrams: u64,
-    /// Times a host that lives was called dead by another one.
+    /// Number of times a live host was declared dead.
     pub(crate) false_deaths: u64,
 }
 
 impl Field {
-    /// Hosts that know each other and all live; nothing was lost so far.
+    /// Creates live hosts that know each other. No packets have been lost yet.
     pub(crate) fn new(n: usize, loss: Loss, seed: u64) -> Self {
         let ids: Vec<HostId> = (0..n).map(host_id).collect();
         let index = ids.iter().enumerate().map(|(index, id)| (id.clone(), index)).collect();
@@ -102,7 +102,7 @@ impl Field {
         field
     }
 
-    /// The host gets power; its agent remembers the others.
+    /// Powers on a host. Its agent remembers its peers.
     pub(crate) fn start(&mut self, index: usize) {
         let rng = Rng::new(self.rng.next_u64());
         let me = self.ids[index].clone();
@@ -128,19 +128,19 @@ impl Field {
         self.seats.len()
     }
 
-    /// A number below `bound`, of the field's own sequence.
+    /// Returns a number below `bound` from the simulation's own RNG.
     pub(crate) fn draw(&mut self, bound: usize) -> usize {
         self.rng.below(bound as u64) as usize
     }
 
-    /// What each host with power thinks of one.
+    /// Returns a host's liveness as seen by each powered host.
     pub(crate) fn seen(&self, of: usize) -> impl Iterator<Item = Liveness> {
         let others = self.seats.iter().enumerate().filter(move |(index, _)| *index != of);
         let machines = others.filter_map(|(_, seat)| seat.machine.as_ref());
         machines.map(move |machine| machine.liveness(&self.ids[of]))
     }
 
-    /// Whether all hosts have power and everyone thinks so.
+    /// Returns true if all hosts have power and consider each other alive.
     pub(crate) fn all_agree(&self) -> bool {
         self.seats.iter().all(|seat| {
             seat.machine.as_ref().is_some_and(|machine| {
@@ -150,7 +150,7 @@ impl Field {
         })
     }
 
-    /// Runs until `done`, asked every 50 ms of the field's time, for at most `limit`.
+    /// Runs until `done`, polled every 50 ms of virtual time, for at most `limit`.
     pub(crate) fn run_until(
         &mut self,
         limit: Duration,
@@ -166,7 +166,7 @@ impl Field {
         done(self)
     }
 
-    /// Runs for so long.
+    /// Runs for the given time.
     pub(crate) fn run_for(&mut self, time: Duration) {
         let until = self.now + time;
         while self.queue.first_key_value().is_some_and(|((moment, _), _)| *moment <= until) {
@@ -229,7 +229,7 @@ impl Field {
         self.rest(index);
     }
 
-    /// Tells a random member all that is known of members, now and then.
+    /// Periodically sends the full member list to a random member.
     fn sync(&mut self, index: usize) {
         let seat = &mut self.seats[index];
         let Some(machine) = seat.machine.as_ref().filter(|_| seat.next_sync <= self.now) else {
@@ -300,7 +300,7 @@ impl Field {
         }
     }
 
-    /// A time with this mean, at least a millisecond.
+    /// Returns a random duration with this mean, at least 1 ms.
     fn geometric(&mut self, mean: Duration) -> Duration {
         // The top 53 bits make a fraction of (0, 1].
         let fraction = ((self.rng.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64;
@@ -313,7 +313,7 @@ impl Field {
             return;
         }
         let (now, changes) = (self.now, machine.changes());
-        // A member just introduced is dead until it is heard; that is nobody's false alarm.
+        // A newly introduced member is dead until first heard from, which is not a false positive.
         let called = machine.members().iter().filter(|(_, member)| {
             member.liveness == Liveness::Dead && member.since == now && member.incarnation > 0
         });

@@ -1,5 +1,5 @@
-//! Figures: how soon a death is known, how often a living host is called dead, how soon a partition
-//! heals, what all that weighs. `make sim` prints them with their goals; the goals are checked.
+//! Measures failure detection time, false positives, partition recovery time and their resource cost. `make sim` prints
+//! each figure and checks it against its goal.
 
 use std::path::Path;
 use std::thread;
@@ -14,12 +14,12 @@ use crate::planning::{self, Size};
 use crate::scaling;
 use crate::weight;
 
-/// Seeds from which on what takes minutes is measured as well.
+/// Minimum number of seeds that enables the measurements that take minutes.
 const MANY: u64 = 1_000;
-/// Longest wait for a death to be known to all.
+/// Timeout for all hosts to detect a death.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Seconds from a power cut to its being known: to the first host, and to all.
+/// Time from a power cut until it is detected by the first host, and by all hosts.
 #[derive(Debug, Default)]
 struct Detection {
     first: Vec<Duration>,
@@ -27,7 +27,7 @@ struct Detection {
 }
 
 impl Detection {
-    /// The slowest of a hundred.
+    /// Returns the 99th percentile.
     fn p99(times: &[Duration]) -> f64 {
         let mut sorted = times.to_vec();
         sorted.sort();
@@ -65,16 +65,16 @@ fn detect(n: usize, loss: Loss, kills: usize, seed: u64) -> Detection {
     found
 }
 
-/// What nobody dying led to.
+/// Results of a run in which no host dies.
 #[derive(Debug)]
 struct Quiet {
-    /// Times a host that lives was called dead by another one.
+    /// Number of times a live host was declared dead.
     false_deaths: u64,
-    /// Datagrams a second and host.
+    /// Datagrams per second per host.
     datagrams: f64,
 }
 
-/// Lets hosts that all live run for so many hours of one host, on two threads.
+/// Runs healthy hosts for `host_hours` in total, on two threads.
 fn quiet(n: usize, loss: Loss, host_hours: f64, seed: u64) -> Quiet {
     let time = Duration::from_secs_f64(host_hours * 3600.0 / n as f64 / 2.0);
     let half = move |seed| {
@@ -89,7 +89,7 @@ fn quiet(n: usize, loss: Loss, host_hours: f64, seed: u64) -> Quiet {
     Quiet { false_deaths: deaths + other.0, datagrams }
 }
 
-/// Figures as they are printed, and kept in `target/figures.tsv` beside those of `make bench`.
+/// Figures that are printed, and saved to `target/figures.tsv` along with those of `make bench`.
 #[derive(Debug)]
 pub(crate) struct Figures {
     /// What measured them.
@@ -99,13 +99,13 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// No figures yet.
+    /// Creates an empty set.
     pub(crate) fn of(source: &'static str) -> Self {
         Self { source, records: Vec::new(), missed: false }
     }
 
-    /// One line a figure. `model` is what a simulation of SWIM with memberlist's settings
-    /// for a LAN gives under the same loss, where there is one.
+    /// Adds one line per figure. `model`, if available, is the result of simulating SWIM with memberlist's LAN settings
+    /// under the same loss.
     pub(crate) fn add(&mut self, figure: &str, ours: f64, goal: f64, unit: &str, model: &str) {
         let good = ours <= goal;
         let verdict = if good { "good" } else { "MISSED" };
@@ -118,7 +118,7 @@ impl Figures {
         self.missed |= !good;
     }
 
-    /// Writes them to the file instead of those of the last run. Panics if a goal was missed.
+    /// Replaces the previous run's figures in the file. Panics if a goal was missed.
     pub(crate) fn finish(&self) {
         const HEAD: &str = "source\tfigure\tours\tgoal\tpeer or model\tverdict";
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/figures.tsv");
@@ -134,7 +134,7 @@ impl Figures {
     }
 }
 
-/// Prints every figure beside its goal, from so much as `seeds` allow; panics when one is missed.
+/// Prints every figure with its goal, using as many samples as `seeds` allows. Panics if a goal is missed.
 pub(crate) fn print_all(seeds: u64, seed: u64) {
     let mut figures = Figures::of("sim");
     deaths(&mut figures, seeds, seed);
@@ -151,7 +151,7 @@ const LOSSY: Loss = Loss::Even(100_000);
 
 fn deaths(figures: &mut Figures, seeds: u64, seed: u64) {
     let sizes = [(5, 300.min(seeds * 4), 4.0, "6.8"), (50, 300.min(seeds), 6.0, "11.8")];
-    // A thousand hosts tell each other all they know of a thousand each second: that takes long.
+    // This is slow: 1,000 hosts each send a list of 1,000 members every second.
     let large = (1_000, if seeds >= MANY { 4 } else { 0 }, 9.0, "14.4");
     for (n, kills, goal, model) in sizes.into_iter().chain([large]) {
         if kills == 0 {
@@ -166,7 +166,7 @@ fn deaths(figures: &mut Figures, seeds: u64, seed: u64) {
 }
 
 fn living(figures: &mut Figures, seeds: u64, seed: u64) {
-    // `make test` is to be over soon.
+    // Keep `make test` fast.
     let hours = seeds as f64 * if seeds < 30 { 0.3 } else { 1.0 };
     let quiet_at = |loss, hours| (quiet(50, loss, hours, seed), hours);
     let (even, hours) = quiet_at(LOSSY, hours);
@@ -185,7 +185,7 @@ fn living(figures: &mut Figures, seeds: u64, seed: u64) {
     );
 }
 
-/// An agent without a cluster has [`AGENT`] in memory besides, as `make bench` measures.
+/// Adds the baseline memory of an agent without a cluster, as measured by `make bench`.
 fn memory(figures: &mut Figures, seeds: u64) {
     for (hosts, services, goal) in [(50, 500, 40.0), (1_000, 10_000, 150.0)] {
         if hosts == 1_000 && seeds < MANY {
@@ -200,7 +200,7 @@ fn memory(figures: &mut Figures, seeds: u64) {
 /// A table of sizes: the largest ones have goals, the smaller ones show how the cost grows.
 fn plans(figures: &mut Figures, seeds: u64) {
     const LARGEST: u32 = 10_000;
-    // Without optimisation it says nothing.
+    // The timings are meaningless in an unoptimised build.
     if seeds < OPTIMISED {
         return not_measured("what a Plan for 10000 replicas on 1000 hosts costs");
     }
@@ -225,14 +225,14 @@ fn plans(figures: &mut Figures, seeds: u64) {
     }
 }
 
-/// Seeds from which on `make sim` made them, with an optimised build.
+/// This many seeds imply a run by `make sim`, which uses an optimised build.
 const OPTIMISED: u64 = 100;
 
-/// Resident MB of an agent that knows next to nothing: `make bench FIGURES=memory` prints it.
+/// Resident MB of an agent with almost no state, from `make bench FIGURES=memory`.
 pub(crate) const AGENT: f64 = 31.7;
 
 fn partitions(figures: &mut Figures, seeds: u64, seed: u64) {
-    // A thousand whole cores that know of each other are more than 20 GB.
+    // A cluster of 1,000 full cores needs more than 20 GB.
     not_measured("heal of a partition at 1000 hosts");
     for (n, times, goal) in [(50, 100.min(seeds / 100), 5.0), (200, seeds / MANY / 2, 15.0)] {
         if times == 0 {
@@ -265,8 +265,8 @@ fn endpoints(figures: &mut Figures, seeds: u64, seed: u64) {
     }
 }
 
-/// Goals are two periods of 15 s between decisions, and one turn a window. The models are Kubernetes'
-/// autoscaler with its defaults: numbers that are up to 15 s old when it looks each 15 s.
+/// The goals are two 15 s decision intervals, and one reversal per window. The model is the Kubernetes autoscaler with
+/// its defaults: every 15 s it reads metrics that are up to 15 s old.
 fn scaling(figures: &mut Figures, seeds: u64, seed: u64) {
     let all = [(2, 6), (1, 5), (4, 8), (6, 12), (3, 7), (5, 10), (1, 4), (2, 5), (8, 16), (10, 20)];
     let n = (seeds as usize).clamp(2, all.len());

@@ -1,4 +1,4 @@
-//! Hosts that a Provider adds and takes back: a cloud that makes one machine a number, or fails.
+//! Host autoscaling against a fake cloud provider that creates one machine per number, or fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,42 +12,42 @@ use crate::run::Run;
 use crate::world::{Item, World};
 
 const PROGRAM: &str = "/etc/muster/provider";
-/// How long the program takes to answer.
+/// Response time of the provider program.
 const ANSWER: Duration = Duration::from_secs(2);
 /// How long a machine takes until its agent joins.
 const BOOT: Duration = Duration::from_secs(20);
 
-/// What a Provider does when it is asked.
+/// How the provider responds to requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Mood {
-    /// What it is asked for.
+    /// Fulfils the request.
     #[default]
     Works,
-    /// It says no.
+    /// Rejects the request.
     Refuses,
-    /// It says yes, and nothing comes of it.
+    /// Reports success but does nothing.
     Lies,
-    /// Nobody understands what it says.
+    /// Returns unparsable output.
     Babbles,
 }
 
-/// A machine that somebody asked for.
+/// A requested machine.
 #[derive(Debug, Clone, Copy)]
 struct Machine {
-    /// Who issued the token it has last.
+    /// The host that issued its latest token.
     issuer: usize,
     /// The host that it became.
     host: Option<usize>,
 }
 
-/// Where machines come from.
+/// The fake cloud.
 #[derive(Debug, Default)]
 pub(crate) struct Cloud {
-    /// The program, once there is one on all hosts.
+    /// The provider program, once it is installed on all hosts.
     pub(crate) program: Option<String>,
     mood: Mood,
     machines: BTreeMap<u64, Machine>,
-    /// Who asked what, call by call.
+    /// The caller and request of each call.
     asked: Vec<(usize, Verb, Option<u64>)>,
 }
 
@@ -76,7 +76,7 @@ impl World {
                 let gone = self.cloud.machines.remove(&machine).and_then(|gone| gone.host);
                 if let Some(host) = gone {
                     self.power_off(host);
-                    // It is no death that anybody has to bear.
+                    // A deliberate shutdown does not count as a fault.
                     self.met.deaths -= 1;
                 }
                 Reply::Accepted(BTreeSet::new())
@@ -92,7 +92,7 @@ impl World {
         self.put(ANSWER, Item::Provided { host, life, ask: Box::new(ask), reply });
     }
 
-    /// A machine is up and joins, once whoever issued its token is there.
+    /// Boots a machine, which joins once its token's issuer is up.
     pub(crate) fn boot(&mut self, machine: u64) {
         let Some(known) = self.cloud.machines.get(&machine).copied() else { return };
         if known.host.is_some() {
@@ -120,12 +120,12 @@ fn hungry(replicas: u32) -> Revision {
     revision
 }
 
-/// How many replicas have room on so many hosts.
+/// Returns how many replicas fit on this many hosts.
 fn room(hosts: usize) -> u32 {
     2 * hosts as u32
 }
 
-/// Sets the Provider, which all hosts have, when replicas run that reserve something.
+/// Configures the provider on all hosts, once replicas with reservations are running.
 fn begin(run: &mut Run, change: impl FnOnce(&mut Provider)) {
     run.up(&hungry(2), "up");
     run.expect_settled("with reservations");
@@ -148,7 +148,7 @@ fn begin(run: &mut Run, change: impl FnOnce(&mut Provider)) {
     run.world.event(at, Event::Provider(provider));
 }
 
-/// What somebody who runs knows of the problem.
+/// Returns the problem as reported by a running host.
 fn problem(run: &Run) -> String {
     let fleets = run.world.running().filter_map(|host| host.core.as_ref()?.state().fleet());
     let last = fleets.max_by_key(|fleet| fleet.number);
@@ -162,7 +162,7 @@ fn wait_for(run: &mut Run, what: &str, limit: Duration, done: impl FnMut(&World)
 
 const LONG: Duration = Duration::from_secs(900);
 
-/// Replicas have no room; whoever asks for a host dies, at any moment until that is there.
+/// Replicas do not fit. The host that requests a machine dies at a random time before it joins.
 pub(crate) fn grows(run: &mut Run) {
     begin(run, |_| {});
     let before = run.n();
@@ -195,7 +195,7 @@ pub(crate) fn grows(run: &mut Run) {
     assert_eq!(run.world.running().count(), before, "nobody else was taken back");
 }
 
-/// Replicas swing around what there is room for, faster than hosts are taken back.
+/// The replica count oscillates around the capacity, faster than hosts are removed.
 pub(crate) fn swings(run: &mut Run) {
     begin(run, |provider| provider.empty_ms = 600_000);
     let (before, period) = (run.n(), 240.0);
@@ -211,7 +211,7 @@ pub(crate) fn swings(run: &mut Run) {
     assert_eq!(run.world.cloud.asked(Verb::Remove), 0, "it swings still: {:?}", run.world.cloud);
 }
 
-/// A Provider that fails in each way for long, and then works.
+/// The provider stays in each failure mode for a long time, and then recovers.
 pub(crate) fn fails(run: &mut Run) {
     begin(run, |_| {});
     let before = run.n();
@@ -232,7 +232,7 @@ pub(crate) fn fails(run: &mut Run) {
     assert_eq!(run.world.met.machines, 1, "{:?}", run.world.cloud);
 }
 
-/// Both sides of a partition lack room.
+/// Both sides of a partition run out of capacity.
 pub(crate) fn partition(run: &mut Run) {
     begin(run, |_| {});
     let before = run.n();
@@ -250,7 +250,7 @@ pub(crate) fn partition(run: &mut Run) {
     let running = run.world.running().count();
     let made = run.world.met.machines as usize;
     assert!(running - before >= 1 && made <= 2, "{:?}", run.world.cloud);
-    // Who is there is who the cloud has, and nobody was taken away who was needed.
+    // The hosts match the cloud's machines, and no needed host was removed.
     let there = run.world.cloud.machines.values().filter(|machine| machine.host.is_some()).count();
     assert_eq!(running - before, there, "{:?}", run.world.cloud);
 }

@@ -12,7 +12,7 @@ use crate::apps::{deployment, shop, shop_name};
 use crate::run::{LONG, Run};
 use crate::world::World;
 
-/// Time between two looks.
+/// Interval between checks.
 const LOOK: Duration = Duration::from_millis(100);
 
 fn train() -> ServiceName {
@@ -34,7 +34,7 @@ fn stage(world: &World) -> Option<GangStage> {
     core.state().plan(&shop_name())?.gangs.get(&train()).map(|gang| gang.stage)
 }
 
-/// Every plan has all members or none, of one try; and where nothing is cut no two tries run at once.
+/// Each plan has all members of one attempt, or none. Attempts never overlap unless there is a partition.
 fn look(world: &mut World, size: usize) {
     for core in world.running().filter_map(|host| host.core.as_ref()) {
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
@@ -73,7 +73,7 @@ fn watch(run: &mut Run, size: usize, time: Duration) {
     }
 }
 
-/// Hosts of members die, and come back: all begin again elsewhere, and end.
+/// Members' hosts die and return. The whole gang restarts elsewhere and completes.
 pub(crate) fn hosts_die(run: &mut Run) {
     let size = 2 + run.rng.below(3) as usize;
     run.up(&with_gang("app:1", size as u32, None), "up");
@@ -89,14 +89,14 @@ pub(crate) fn hosts_die(run: &mut Run) {
         wait(run, size, GangStage::Running, "after a host died");
     }
     run.expect_settled("with a gang that runs");
-    // Another training, which ends.
+    // A second training run, which completes.
     run.up(&with_gang("job:1", size as u32, None), "up");
     wait(run, size, GangStage::Done, "after all have ended");
     run.expect_settled("with a gang that is done");
     run.world.met.gangs += 1;
 }
 
-/// Members fail: all begin again, as often as they may.
+/// Members fail, and the whole gang restarts up to its limit.
 pub(crate) fn members_fail(run: &mut Run) {
     let size = 2 + run.rng.below(3) as usize;
     let restarts = run.rng.below(3) as u32;
@@ -111,7 +111,7 @@ pub(crate) fn members_fail(run: &mut Run) {
     assert_eq!(generations, BTreeSet::from([Generation(u64::from(restarts) + 1)]), "{plan:?}");
     watch(run, size, Duration::from_secs(20));
     assert_eq!(stage(&run.world), Some(GangStage::Failed), "it stays so");
-    // Asked for again it is tried again.
+    // Resubmitting the gang retries it.
     run.up(&with_gang("crash:1", size as u32, Some(restarts)), "up");
     wait(run, size, GangStage::Running, "when it is asked for again");
     run.world.met.gangs += 1;

@@ -1,4 +1,4 @@
-//! What an agent's executor and observer do, on a fake engine, in virtual time.
+//! Simulates an agent's executor and observer on a fake engine, in virtual time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,30 +13,30 @@ use muster::model::{AppName, ContainerState, Farewell, Hook, HostFacts, Phase};
 
 use crate::world::{Item, SimHost, World};
 
-/// The rest of an operation that takes time.
+/// The remaining step of a slow operation.
 pub(crate) enum Then {
-    /// It ended so.
+    /// The operation finished with this result.
     Finish(Result<(), Failure>),
     /// The image has arrived.
     Run(Box<RunReplica>),
-    /// It has stopped.
+    /// The container has stopped and can be removed.
     Remove(String),
-    /// It has stopped.
+    /// The container has stopped and can be restarted.
     Start(String),
-    /// A command after its start failed.
+    /// A post-start hook failed.
     Stop(String, Failure),
 }
 
-/// Time between two looks at an engine that tells of nothing.
+/// Polling interval for an engine that emits no events.
 const RESYNC: Duration = Duration::from_secs(5);
-/// How long a container takes to be made from an image that is there.
+/// Time to create a container from a local image.
 const MAKE: Duration = Duration::from_millis(350);
 
 fn words(error: EngineError) -> Failure {
     Failure { no_room: error.is_for_want_of_room(), ..Failure::from(error.to_string()) }
 }
 
-/// Runs the commands after a start, as far as they pass.
+/// Runs the post-start hooks until one fails.
 fn greet(host: &mut SimHost, container: String, hooks: &[Hook]) -> (Duration, Then) {
     let mut takes = Duration::ZERO;
     for hook in hooks {
@@ -48,17 +48,17 @@ fn greet(host: &mut SimHost, container: String, hooks: &[Hook]) -> (Duration, Th
                     return (takes, Then::Stop(container, Failure::from(reason)));
                 }
             }
-            // It ended by itself, which is told by its state.
+            // The container exited on its own, which its state will show.
             Err(_) => return (takes, Then::Finish(Ok(()))),
         }
     }
     (takes, Then::Finish(Ok(())))
 }
 
-/// Runs the commands before a stop, which takes no time here.
+/// Runs the pre-stop hooks, which are instantaneous here.
 fn take_leave(host: &mut SimHost, container: &str, farewell: Option<&Farewell>) {
     for hook in farewell.into_iter().flat_map(|farewell| &farewell.hooks) {
-        // It is stopped whatever becomes of them.
+        // The container is stopped even if a hook fails.
         let _ = host.engine.exec(container, &hook.command);
     }
 }
@@ -183,7 +183,7 @@ impl World {
             Then::Remove(container) => engine.remove(&container).map_err(words),
             Then::Start(container) => engine.start(&container).map_err(words),
             Then::Stop(container, failure) => {
-                // What does not answer now is found as it is later.
+                // If the engine does not respond now, a later poll picks up its state.
                 let _ = engine.stop(&container, Duration::ZERO);
                 Err(failure)
             }
@@ -192,7 +192,7 @@ impl World {
         self.event(index, Event::Finished(id, result));
     }
 
-    /// Asks a container how it is.
+    /// Runs a probe against a container.
     pub(crate) fn ask(&mut self, index: usize, probe: Probe) {
         let host = &mut self.hosts[index];
         host.engine.tick(self.now);
@@ -207,7 +207,7 @@ impl World {
         self.put(after, Item::Answered { host: index, life, id: probe.id, answer });
     }
 
-    /// Tells a host's core what its engine holds.
+    /// Reports the engine's state to the host's core.
     pub(crate) fn look(&mut self, index: usize) {
         let now = self.now;
         self.dirty = true;
@@ -223,7 +223,7 @@ impl World {
         let (Ok(containers), Ok(networks), Ok(volumes)) =
             (engine.containers(), engine.networks(), engine.volumes())
         else {
-            // As a real agent says: it is there, Docker is not, and some containers have no process any more.
+            // Like a real agent, report that the host is up, Docker is down, and some containers have exited.
             let facts = HostFacts { engine_version: String::new(), ..host.facts() };
             let running = engine.truth(now).into_iter();
             let running = running.filter(|one| one.state == ContainerState::Running);

@@ -1,5 +1,4 @@
-//! How soon a partition heals, and what a partition never does to data: many partitions of whole
-//! cores, for figures.
+//! Partitions clusters of full cores many times, to measure recovery time and to check that data stays safe.
 
 use std::time::Duration;
 
@@ -8,22 +7,22 @@ use crate::checks::agree;
 use crate::run::{LONG, Run};
 use crate::weight;
 
-/// Longest wait for all to hold the same.
+/// Timeout for all hosts to converge.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What [`heal`] measured.
 #[derive(Debug)]
 pub(crate) struct Healed {
-    /// From each partition's end until all held the same and took each other for alive.
+    /// Time from the end of each partition until all hosts had the same state and considered each other alive.
     pub(crate) took: Vec<Duration>,
-    /// Packets a second and host while nothing happened, at 10 % loss.
+    /// Packets per second per host while idle, at 10 % loss.
     pub(crate) packets: f64,
-    /// Bytes a second and host, likewise.
+    /// Bytes per second per host under the same conditions.
     pub(crate) bytes: f64,
 }
 
-/// Cuts `n` hosts into halves until each half has the other for dead, changes both, and heals the
-/// cut; `times` times.
+/// Splits `n` hosts in half until each side declares the other dead, changes both sides, and heals the partition.
+/// Repeats this `times` times.
 pub(crate) fn heal(n: usize, times: usize, seed: u64) -> Healed {
     let mut run = Run::begin(seed, n);
     let (packets, bytes) = weight::traffic(&mut run);
@@ -48,13 +47,13 @@ pub(crate) fn heal(n: usize, times: usize, seed: u64) -> Healed {
     Healed { took, packets, bytes }
 }
 
-/// Cuts and heals a cluster with a replica that has data, again and again, at any moment and while
-/// it is changed. That no two hosts ever run that replica is checked after every event.
+/// Repeatedly partitions and heals a cluster with a stateful replica, at random times and during updates. After every
+/// event, checks that the replica never runs on two hosts.
 pub(crate) fn fifty_partitions(run: &mut Run) {
     partitions_in_a_row(run, 50);
 }
 
-/// The same, sooner over.
+/// A shorter version of [`fifty_partitions`].
 pub(crate) fn ten_partitions(run: &mut Run) {
     partitions_in_a_row(run, 10);
 }
@@ -79,7 +78,7 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
             let nth = run.any();
             let at = *a.iter().chain(&b).nth(nth).expect("each host is in one part");
             let replicas = 1 + run.rng.below(5) as u32;
-            // Whether it is taken does not matter here.
+            // It does not matter whether the submit is accepted.
             run.world.submit(at, shop(replicas, &format!("{round}")), "up");
         }
         let wait = run.millis(0, 2_000);

@@ -1,4 +1,4 @@
-//! Steps before a start, commands after it and before a stop, while agents are killed.
+//! Pre-start steps, and post-start and pre-stop hooks, while agents are killed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ fn hook(word: &str) -> Vec<Hook> {
     vec![Hook { command: vec![word.to_owned()], ..Hook::default() }]
 }
 
-/// The shop with a step for all replicas of `web` together, one for each, and commands in them.
+/// The shop with one shared pre-start step for `web`, one step per replica, and hooks in the containers.
 fn with_hooks(replicas: u32, tag: &str) -> Revision {
     let mut revision = shop(replicas, tag);
     let step = |per_replica| Step {
@@ -43,7 +43,7 @@ fn told(run: &Run, word: &str) -> BTreeMap<(usize, String), usize> {
     told
 }
 
-/// Every hook runs as often as it should in a cluster that nothing disturbs.
+/// Without faults, every hook runs the expected number of times.
 pub(crate) fn calm(run: &mut Run) {
     let n_steps = |run: &Run| -> u64 { run.world.hosts.iter().map(|h| h.engine.n_steps()).sum() };
     run.up(&with_hooks(3, "1"), "up");
@@ -60,7 +60,7 @@ pub(crate) fn calm(run: &mut Run) {
     let hello = told(run, "hello");
     assert_eq!(hello.len(), 10);
     assert!(hello.values().all(|n| *n == 1), "{hello:?}");
-    // What ends by itself is not told, and each start has its greeting.
+    // A container that exits on its own gets no pre-stop hook, but every start runs the post-start hook.
     let victim = run.world.host_with("web");
     let containers = run.world.hosts[victim].engine.truth(run.world.now);
     let mut web = containers.into_iter().filter(|one| one.replica.service.as_str() == "web");
@@ -78,7 +78,7 @@ pub(crate) fn calm(run: &mut Run) {
     }
 }
 
-/// Agents are killed in the middle of steps and hooks, and the next ones go on.
+/// Agents are killed during steps and hooks, and their successors resume them.
 pub(crate) fn agents_die(run: &mut Run) {
     for round in 0..3 {
         run.up(&with_hooks(4, &format!("{round}")), "up");
@@ -96,7 +96,7 @@ pub(crate) fn agents_die(run: &mut Run) {
             }
         }
     }
-    // An agent that comes back to what runs greets nobody again.
+    // A restarted agent does not repeat the post-start hooks of running containers.
     let before = told(run, "hello");
     for host in 0..run.n() {
         run.world.kill_agent(host);

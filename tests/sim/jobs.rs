@@ -1,4 +1,4 @@
-//! Jobs by the clock and asked for, whatever happens to the coordinator meanwhile.
+//! Scheduled and manual jobs under coordinator failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::checks::settled;
 use crate::run::{LONG, Run};
 use crate::world::World;
 
-/// Seconds from one time to the next.
+/// Schedule interval in seconds.
 const EVERY: u64 = 20;
-/// Time between two looks.
+/// Interval between observations.
 const LOOK: Duration = Duration::from_millis(100);
-/// Times in a run.
+/// Number of scheduled times per scenario.
 const TIMES: u64 = 12;
 
 fn tick() -> ServiceName {
@@ -39,20 +39,20 @@ fn with_job(tag: &str) -> Revision {
     Revision { jobs: BTreeMap::from([(tick(), job)]), ..shop(2, tag) }
 }
 
-/// What was seen of runs, on any host at any time.
+/// Job runs observed on any host at any time.
 #[derive(Default)]
 struct Seen {
     causes: BTreeMap<u32, Cause>,
     dues: BTreeMap<WallSeconds, u32>,
-    /// Containers that were made for each run, and their Generations.
+    /// The containers created for each run, with their generations.
     containers: BTreeMap<u32, BTreeSet<(Generation, usize, String)>>,
     succeeded: BTreeSet<u32>,
-    /// Then a time may come again.
+    /// If set, a scheduled time may recur.
     clocks_leap: bool,
 }
 
 impl Seen {
-    /// Looks for so long.
+    /// Observes the cluster for the given time.
     fn watch(&mut self, world: &mut World, time: Duration) {
         let until = world.now + time;
         while world.now < until {
@@ -81,7 +81,7 @@ impl Seen {
         }
     }
 
-    /// Looks at engines as well, which costs more.
+    /// Also inspects the engines, which is more expensive.
     fn look_at_containers(&mut self, world: &mut World) {
         let now = world.now;
         for (index, host) in world.hosts.iter_mut().enumerate() {
@@ -106,7 +106,7 @@ fn begin(run: &mut Run, skew: u64) -> Seen {
     Seen::default()
 }
 
-/// The clock starts nothing any more: all comes to rest, and what is kept of runs is what was planned.
+/// Stops the schedule, waits until the cluster settles, and checks the retained runs against the plan.
 fn end(run: &mut Run, seen: &mut Seen, when: &str) {
     let mut revision = with_job("jobs");
     revision.jobs.values_mut().for_each(|job| job.schedule.clear());
@@ -116,8 +116,8 @@ fn end(run: &mut Run, seen: &mut Seen, when: &str) {
     run.expect_settled(when);
 }
 
-/// The agent of the coordinator is killed around a time that is due. Every time has one run at most, and each
-/// run one container; but for one that was on a host which is taken for gone, and begins again elsewhere.
+/// Kills the coordinator's agent around a scheduled time. Each time gets at most one run. Each run gets one container,
+/// unless its host is declared dead and it restarts elsewhere.
 pub(crate) fn coordinators_die_when_jobs_are_due(run: &mut Run) {
     let mut seen = begin(run, 10);
     let mut killed = BTreeSet::new();
@@ -149,7 +149,7 @@ pub(crate) fn coordinators_die_when_jobs_are_due(run: &mut Run) {
     run.world.met.fires += n_runs;
 }
 
-/// Wall clocks leap forward and back, by hours and years: no storm follows, and it goes on.
+/// Wall clocks jump forward and back by hours and years. The schedule continues without a burst of runs.
 pub(crate) fn clocks_leap_while_jobs_are_due(run: &mut Run) {
     let mut seen = Seen { clocks_leap: true, ..begin(run, 5) };
     let began = run.world.now;
@@ -174,7 +174,7 @@ pub(crate) fn clocks_leap_while_jobs_are_due(run: &mut Run) {
     for host in &mut run.world.hosts {
         host.wall_error = 0;
     }
-    // A clock that was ahead by less than clocks may differ is waited for.
+    // If a clock was ahead by less than the allowed skew, the schedule waits to catch up.
     let latest = seen.causes.len();
     run.world.run_for(Duration::from_secs(600));
     seen.watch(&mut run.world, Duration::from_secs(3 * EVERY));
@@ -183,7 +183,7 @@ pub(crate) fn clocks_leap_while_jobs_are_due(run: &mut Run) {
     run.world.met.fires += seen.succeeded.len() as u64;
 }
 
-/// What people ask for, anywhere and while coordinators die, is run once each.
+/// Each manual request runs exactly once, from any host and even if coordinators die.
 pub(crate) fn what_is_asked_for_runs_once(run: &mut Run) {
     let mut revision = with_job("asked");
     revision.jobs.values_mut().for_each(|job| job.schedule.clear());
@@ -219,13 +219,13 @@ pub(crate) fn what_is_asked_for_runs_once(run: &mut Run) {
 }
 
 impl World {
-    /// Seconds until a time that a host's clock takes for due.
+    /// Returns the seconds until the next scheduled time on a host's clock.
     fn until_due(&self, host: usize, every: u64) -> u64 {
         let wall = self.wall(host).0;
         every - wall % every
     }
 
-    /// Somebody asks on a host for a run.
+    /// Requests a manual run on a host.
     fn ask_for_run(&mut self, at: usize, of: &ServiceName) -> bool {
         let Some(core) = &self.hosts[at].core else { return false };
         let app = shop_name();

@@ -1,4 +1,4 @@
-//! Seeds that once failed, kept for ever, each with what it showed.
+//! Regression tests: seeds that once failed, each named after the case that it exposed.
 
 use crate::run::run;
 use crate::{faults, fleet, healing, months, pods, requests, scenario, standby};

@@ -1,5 +1,5 @@
-//! How soon an endpoint that is no longer ready is handed out nowhere: from the moment its own host
-//! can know, to every host's having other rules. For figures.
+//! Measures how quickly an unready endpoint stops getting traffic: from the moment its own host can know until every
+//! host has updated its rules.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use crate::world::World;
 
 /// Longest wait for all hosts.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Time between two looks at every host's rules; no figure is finer.
+/// Polling interval for the hosts' rules, which limits the resolution of the figures.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// What [`leave`] measured, once for each endpoint that left.
+/// Measurements, one per removed endpoint.
 #[derive(Debug, Default)]
 pub(crate) struct Left {
-    /// Until the host of the endpoint handed it out no more.
+    /// Time until the endpoint's own host stopped routing to it.
     pub(crate) own: Vec<Duration>,
-    /// Until no host did.
+    /// Time until all hosts stopped routing to it.
     pub(crate) all: Vec<Duration>,
 }
 
-/// Kills a replica of `web`, or makes that of `db` fail its check, on one of `n` hosts, `times` times,
-/// while the network loses `loss` messages of a thousand.
+/// Kills a `web` replica or fails the health check of `db` on one of `n` hosts. Repeats this `times` times, while the
+/// network drops `loss` messages per thousand.
 pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
     let mut run = Run::begin(seed, n);
     let mut left = Left::default();
@@ -40,11 +40,11 @@ pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
             "web" => engine.kill(&container),
             _ => engine.sicken(&container),
         }
-        // Docker tells of it.
+        // Docker emits an event.
         run.world.look(host);
         let began = run.world.now;
         let mut own = None;
-        // Who has let go of it once is done, as it comes back soon.
+        // A host is done once it has dropped the endpoint, because the endpoint soon returns.
         let mut holds: Vec<usize> = (0..n).collect();
         loop {
             holds.retain(|holder| hands_out(&run.world, *holder, address));
@@ -66,7 +66,7 @@ pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
     left
 }
 
-/// A running replica of a service: its host, its container, its address. Rounds take turns.
+/// Returns the host, container and address of a running replica, rotating by round.
 fn ready(world: &World, service: &str, round: usize) -> (usize, String, Ipv4Addr) {
     let hosts = world.hosts.iter().enumerate();
     let containers = hosts.flat_map(|(index, host)| {

@@ -61,18 +61,18 @@ use std::time::Duration;
 use met::Met;
 use run::{Scenario, run};
 
-/// Seeds of the runs that `make test` makes of each kind; `MUSTER_SIM_SEEDS` asks for more.
+/// Seeds per scenario in `make test`. Set `MUSTER_SIM_SEEDS` for more.
 const SEEDS: u64 = 3;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// One in so many of the seeds in `MUSTER_SIM_SEEDS` is used where the seed decides which faults come, …
+/// Divisor of `MUSTER_SIM_SEEDS` for scenarios in which the seed selects the faults.
 const EACH: u64 = 1;
-/// … where it only decides when a fault comes, …
+/// Divisor for scenarios in which the seed only affects the timing of a fault.
 const EIGHTH: u64 = 8;
-/// … and for runs that take as long as many others. A thousand seeds for each kind would take hours.
+/// Divisor for very slow scenarios. Running 1,000 seeds of every scenario would take hours.
 const FIFTIETH: u64 = 50;
 
 fn runs(name: &'static str, scenario: Scenario, hosts: &[usize]) -> Met {
@@ -84,7 +84,7 @@ fn share(asked: u64, one_in: u64) -> u64 {
     if asked < 100 { asked } else { asked / one_in }
 }
 
-/// Makes runs of one kind: `seeds` in `make test`, else one for each `one_in` seeds that are asked for.
+/// Runs a scenario with `seeds` seeds in `make test`, or else with one per `one_in` requested seeds.
 fn runs_of(
     one_in: u64,
     seeds: u64,
@@ -107,7 +107,7 @@ fn runs_of(
             met.add(&run(name, scenario, seed, hosts[(seed % hosts.len() as u64) as usize]));
         }
     };
-    // Two threads, so that the last kind of run does not leave a core idle.
+    // Use two threads so that the last scenario does not leave a core idle.
     let met = thread::scope(|scope| {
         let other = scope.spawn(some);
         let mut met = some();
@@ -119,7 +119,7 @@ fn runs_of(
     met
 }
 
-/// Whether enough runs were made to expect that each fault was met.
+/// Returns true if there are enough seeds to expect every fault to occur.
 fn many() -> bool {
     number("MUSTER_SIM_SEEDS").is_none_or(|seeds| seeds >= SEEDS)
 }
@@ -275,7 +275,7 @@ fn row_02_a_long_pause_of_an_agent_stops_nothing_that_ran_through_it() {
 
 #[test]
 fn row_09_data_has_one_writer_through_any_number_of_partitions() {
-    // Only `make test` has to be over soon.
+    // Only `make test` has to be fast.
     let scenario: Scenario = match number("MUSTER_SIM_SEEDS") {
         Some(_) => healing::fifty_partitions,
         None => healing::ten_partitions,
@@ -683,7 +683,7 @@ fn fifty_hosts_lose_one_and_converge() {
     met.require(&[("deaths", met.deaths)]);
 }
 
-/// The sizes follow the number of seeds: a thousand make the numbers that the goals are about.
+/// Sample sizes scale with the number of seeds. The goals are defined for 1,000 seeds.
 #[test]
 fn deaths_are_noticed_soon_and_nobody_is_called_dead_in_vain() {
     let seeds = number("MUSTER_SIM_SEEDS").unwrap_or(SEEDS);
@@ -691,7 +691,7 @@ fn deaths_are_noticed_soon_and_nobody_is_called_dead_in_vain() {
     figures::print_all(seeds, seed);
 }
 
-/// Hosts of the largest clusters.
+/// Returns the number of hosts in the largest clusters.
 fn large() -> usize {
     number("MUSTER_SIM_HOSTS").unwrap_or(1_000) as usize
 }
@@ -759,7 +759,7 @@ fn weigh_a_core() {
     weight::weigh();
 }
 
-/// What plans cost by the size of the cluster, for `make bench`.
+/// Measures planning cost by cluster size, for `make bench`.
 #[test]
 #[ignore = "a measurement; `make bench` and `make sim` print it beside its goals"]
 fn measure_plans() {

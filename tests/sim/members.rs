@@ -8,8 +8,8 @@ use crate::apps::shop_with_members;
 use crate::run::Run;
 use crate::scenario::{harm, mend};
 
-/// Hosts, agents and lines fail while the service is updated: each replica stays with its volume. `checks::always` sees
-/// to it that no volume has two writers.
+/// Hosts, agents and links fail during an update, and each replica stays with its volume. The invariants in `checks`
+/// ensure that no volume has two writers.
 pub(crate) fn members(run: &mut Run) {
     run.up(&shop_with_members("1"), "up");
     run.expect_settled("with members");

@@ -1,4 +1,4 @@
-//! How often each fault was really met; a run that meets none proves nothing.
+//! Counts how often each fault actually occurred. A run that hits none proves nothing.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,7 +9,7 @@ pub(crate) struct Met {
     pub(crate) submits: u64,
     pub(crate) deaths: u64,
     pub(crate) moved: u64,
-    /// Moves that were given up.
+    /// Abandoned moves.
     pub(crate) setbacks: u64,
     pub(crate) partitions: u64,
     pub(crate) one_way: u64,
@@ -28,39 +28,39 @@ pub(crate) struct Met {
     pub(crate) conflicts: u64,
     pub(crate) braked: u64,
     pub(crate) bad_revisions: u64,
-    /// Updates that were undone.
+    /// Updates that were rolled back.
     pub(crate) undone: u64,
-    /// Containers that served and were stopped in a cluster that nothing disturbed.
+    /// Serving containers that were stopped in a fault-free cluster.
     pub(crate) seen_off: u64,
     pub(crate) damages: u64,
     pub(crate) flaps: u64,
     pub(crate) coordinators_killed: u64,
-    /// Hosts whose engine changed no limits.
+    /// Hosts whose engine refused to change limits.
     pub(crate) refused_sizes: u64,
     pub(crate) returns: u64,
     pub(crate) clock_jumps: u64,
     pub(crate) overtaken: u64,
-    /// Minutes on slow lines.
+    /// Minutes on slow links.
     pub(crate) slow: u64,
     pub(crate) removals: u64,
-    /// Questions to replicas.
+    /// Probes sent to replicas.
     pub(crate) probes: u64,
-    /// Runs of jobs.
+    /// Job runs.
     pub(crate) fires: u64,
-    /// Gangs that came to their end.
+    /// Completed gangs.
     pub(crate) gangs: u64,
     /// Machines that joined.
     pub(crate) machines: u64,
-    /// Hosts that moved to other addresses.
+    /// Hosts that moved to another subnet.
     pub(crate) renumbered: u64,
     pub(crate) events: u64,
-    /// The longest time until all knew of a death.
+    /// The longest time until all hosts detected a death.
     pub(crate) detect: Duration,
     /// The longest time until all replicas of a dead host ran elsewhere.
     pub(crate) failover: Duration,
-    /// The longest time from the last host's start to all being healthy, after all lost power.
+    /// The longest time from the last host's start until all were healthy, after a full outage.
     pub(crate) cold_start: Duration,
-    /// The longest time after a heal until all held the same.
+    /// The longest time to converge after a partition healed.
     pub(crate) heal: Duration,
 }
 
@@ -154,7 +154,7 @@ impl Met {
         self.heal = self.heal.max(*heal);
     }
 
-    /// Fails when one of these was never met.
+    /// Panics if one of these faults never occurred.
     #[track_caller]
     pub(crate) fn require(&self, wanted: &[(&str, u64)]) {
         for (what, count) in wanted {
@@ -164,7 +164,7 @@ impl Met {
 }
 
 impl fmt::Display for Met {
-    /// What was met, and nothing that was not.
+    /// Prints only the faults that occurred.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = [
             (self.submits, "submits"),

@@ -39,7 +39,7 @@ pub(crate) fn months(run: &mut Run) {
     run.up(&removed(Intent::Remove), "down");
     run.world.run_for(A_LOOK);
     assert!(known(run).iter().all(|n| *n > 1), "`rollback` needs its history: {:?}", known(run));
-    // A month and the largest error of a clock.
+    // A month plus the maximum clock skew.
     pass(run, 33);
     assert!(known(run).iter().all(|n| *n == 1), "after a month: {:?}", known(run));
     pass(run, 150);

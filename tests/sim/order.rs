@@ -1,4 +1,4 @@
-//! The order in which services go, and what is replaced with what it depends on.
+//! Shutdown order, and replacing services along with their dependencies.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn db_runs(world: &World) -> bool {
     all.any(|one| one.replica.service.as_str() == "db" && one.state == ContainerState::Running)
 }
 
-/// `db` goes after all that depend on it, whichever agent dies meanwhile.
+/// `db` stops after all its dependents, even if an agent dies.
 pub(crate) fn down(run: &mut Run) {
     for dies in [false, true] {
         run.up(&shop(4, "1"), "up");
@@ -45,7 +45,7 @@ pub(crate) fn down(run: &mut Run) {
     run.expect_settled("after it came again");
 }
 
-/// The shop whose `web` is replaced when `db` was.
+/// The shop in which replacing `db` also replaces `web`.
 fn following(replicas: u32, db: &str) -> Revision {
     let mut revision = shop(replicas, "1");
     let of = |name: &str| ServiceName::from(name);
@@ -56,7 +56,7 @@ fn following(replicas: u32, db: &str) -> Revision {
     revision
 }
 
-/// `web` is replaced once after `db` was, without a gap, whichever agent dies meanwhile.
+/// `web` is replaced exactly once after `db`, without downtime, even if an agent dies.
 pub(crate) fn follow(run: &mut Run) {
     let generations =
         |run: &Run| -> Vec<u64> { run.web().iter().map(|a| a.generation.0).collect() };
@@ -77,7 +77,7 @@ pub(crate) fn follow(run: &mut Run) {
     run.expect_settled("after an update with crashes");
     let last = generations(run);
     assert!(after.iter().zip(&last).all(|(then, now)| now > then), "{after:?} {last:?}");
-    // A crash of what is followed replaces nobody.
+    // A crash of the dependency replaces nothing.
     let host = run.world.host_with("db");
     let all = run.world.hosts[host].engine.truth(run.world.now);
     let db = all.into_iter().find(|one| one.replica.service.as_str() == "db").expect("it runs");

@@ -1,5 +1,4 @@
-//! What a plan costs: the processor time one coordinator takes to make it, and the memory of a process that does
-//! nothing else, by the size of the cluster.
+//! Measures planning cost by cluster size: the coordinator's CPU time, and the memory of a dedicated process.
 
 use std::time::Duration;
 
@@ -15,12 +14,12 @@ use crate::apps::shop;
 use crate::weight::{asked, in_own_process, learn, of_process, record, statuses};
 use crate::world::{SimHost, address, host_id, pool};
 
-/// One app on so many hosts.
+/// Dimensions of a cluster with one app.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Size {
     pub(crate) hosts: usize,
     pub(crate) replicas: u32,
-    /// Among which the replicas are divided evenly.
+    /// The replicas are divided evenly among this many services.
     pub(crate) services: u32,
 }
 
@@ -33,7 +32,7 @@ pub(crate) struct Cost {
     pub(crate) again: f64,
     /// Seconds to compute a plan after 10 % of the hosts have died.
     pub(crate) deaths: f64,
-    /// The most that the process had in memory, in MB.
+    /// Peak memory of the process, in MB.
     pub(crate) memory: f64,
 }
 
@@ -55,7 +54,7 @@ pub(crate) const SIZES: [Size; 7] = [
     Size { hosts: 1_000, replicas: 10_000, services: 1_000 },
 ];
 
-/// Measures in a process of its own.
+/// Measures the cost in a subprocess.
 pub(crate) fn cost(size: Size) -> Cost {
     let Size { hosts, replicas, services } = size;
     let answer = in_own_process("plan_of_one_size", &format!("{hosts} {replicas} {services}"));
@@ -74,7 +73,7 @@ pub(crate) fn measure_one() {
     let (first, made) = timed(|| plan(&core.view(), &name, &revision));
     let mut made = made.expect("everything is to be placed");
     assert_eq!(made.assignments.len(), replicas as usize, "{:?}", made.waiting);
-    // As if another host were the coordinator, so that this one takes it in like any other record.
+    // Pretend that another host is the coordinator, so that this one merges the plan like any other record.
     made.coordinator = host_id(1);
     let mut records = statuses(&made);
     records.push(record(host_id(1), RecordKey::Plan(name.clone()), &made));
@@ -93,21 +92,21 @@ pub(crate) fn measure_one() {
     println!("answer {first} {again} {deaths} {}", peak() as f64 / 1e6);
 }
 
-/// Processor time of this thread, so that what else the machine does tells nothing.
+/// Measures this thread's CPU time, so that other load on the machine does not affect the result.
 pub(crate) fn timed<T>(run: impl FnOnce() -> T) -> (Duration, T) {
     let began = on_processor();
     let result = run();
     (on_processor() - began, result)
 }
 
-/// How long this thread has been on a processor (`proc(5)`, `schedstat`).
+/// Returns this thread's CPU time (`proc(5)`, `schedstat`).
 fn on_processor() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux has it");
     let nanos = text.split(' ').next().and_then(|nanos| nanos.parse().ok());
     Duration::from_nanos(nanos.expect("it begins with nanoseconds"))
 }
 
-/// The most bytes that this process had in memory.
+/// Returns the peak memory of this process in bytes.
 pub(crate) fn peak() -> u64 {
     of_process("VmHWM:")
 }
@@ -116,7 +115,7 @@ fn now(moment: u64) -> Now {
     Now { moment: Moment(moment), wall: WallSeconds(0) }
 }
 
-/// A core that knows so many hosts, all alive.
+/// Returns a core that knows `n` live hosts.
 fn hosts(n: usize) -> Core {
     let pool = pool(n);
     let me = SimHost::new(0, pool);
@@ -130,7 +129,7 @@ fn hosts(n: usize) -> Core {
     let ours = record(host_id(0), RecordKey::Host, &me.facts());
     let records = others.collect();
     learn(&mut core, Delta { records, revisions: Vec::new() });
-    // Its own record it writes itself.
+    // The core writes its own record.
     let facts = ours.body.read().unwrap();
     core.handle(now(2), Event::Facts(facts), &mut Vec::new());
     core.handle(now(2), Event::Observed(Default::default()), &mut Vec::new());
@@ -147,7 +146,7 @@ fn hosts(n: usize) -> Core {
     core
 }
 
-/// An app of so many replicas that reserve a little.
+/// Returns an app whose replicas have small reservations.
 fn app(replicas: u32, services: u32) -> Revision {
     let mut revision = Revision { app: AppName::from("large"), ..shop(1, "1") };
     let mut template = revision.deployments[&ServiceName::from("web")].clone();

@@ -1,4 +1,4 @@
-//! Services whose containers join the network of another one's.
+//! Services that join another service's network namespace.
 
 use muster::model::ReplicaId;
 
@@ -6,8 +6,8 @@ use crate::apps::shop_with_companion;
 use crate::run::Run;
 use crate::scenario::{harm, mend};
 
-/// Containers, agents and hosts fail while a pod runs and is changed: what joins a network ends up
-/// beside the container whose it is, started after it.
+/// Containers, agents and hosts fail while a pod runs and is updated. A container that joins a network ends up on the
+/// same host as the network's owner, and starts after it.
 pub(crate) fn pods(run: &mut Run) {
     run.up(&shop_with_companion(3, "1"), "up");
     run.expect_settled("with companions");

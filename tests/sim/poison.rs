@@ -1,5 +1,5 @@
-//! Facts that this version cannot process, as a bug that nobody has found yet would have it: agents panic, start again
-//! and go on without them.
+//! Simulates an undiscovered bug with records that this version cannot process. Agents panic, restart and continue
+//! without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,9 +12,9 @@ use crate::apps::{removed, shop, shop_name};
 use crate::run::{LONG, Run};
 use crate::world::{Item, World};
 
-/// What an agent takes to start again in its process.
+/// Time for an agent to restart in-process.
 const RESTART: Duration = Duration::from_secs(1);
-/// The label, and the service, that cores cannot cope with.
+/// Name of the label and the service that make cores panic.
 const POISON: &str = "poison";
 
 fn poisoned() -> AppName {
@@ -38,7 +38,7 @@ fn buggy(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
 }
 
 impl World {
-    /// The core of a host panicked.
+    /// Handles a panic in a host's core.
     pub(crate) fn panicked(&mut self, index: usize, found: BTreeSet<Suspect>) {
         self.kill_agent(index);
         self.hosts[index].quarantine = found;
@@ -99,7 +99,7 @@ pub(crate) fn bad_facts_reach_all(run: &mut Run) {
         assert!(state.plan(&shop_name()).is_some(), "{} has no Plan of the shop", host.name);
     }
 
-    // What replaces the bad facts is read.
+    // Records that replace the poisoned ones are processed again.
     run.up(&other_app("fine"), "up");
     label(run, 2, "fine");
     let labelled = run.world.hosts[0].id.clone();

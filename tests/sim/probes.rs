@@ -1,4 +1,4 @@
-//! Replicas that are asked how they are, and answer well, badly, late or never.
+//! Probes that succeed, fail, respond late or hang.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn some_web(run: &Run) -> (usize, String) {
     (host, web.expect("it has one").id)
 }
 
-/// What its host says of the replica whose container that is.
+/// Returns the status that a container's host reports for its replica.
 fn status(run: &Run, (host, id): &(usize, String)) -> ReplicaStatus {
     let all = run.world.hosts[*host].engine.truth(run.world.now);
     let one = all.into_iter().find(|one| one.id == *id).expect("it is there");
@@ -32,7 +32,7 @@ fn all_serve(run: &Run, count: u32) -> bool {
     (0..run.n()).all(|host| serving(&run.world, host, &shop_name()) == count)
 }
 
-/// One that is not ready is out of all addresses and goes on; one that is not alive starts again.
+/// An unready replica gets no traffic but keeps running. One that fails its liveness probe restarts.
 pub(crate) fn ready_and_live(run: &mut Run) {
     // It answers only after two seconds.
     let check = || Check { start_period_ms: 5_000, ..check() };
@@ -42,7 +42,7 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     assert!(is_late, "it was undone: {}", run.describe());
     let one = some_web(run);
     run.world.hosts[one.0].engine.deafen(&one.1);
-    // Two questions that are given up after half a second each, and the way to the others.
+    // Two probes that time out after 500 ms each, plus propagation to the other hosts.
     let out = run.world.wait_for_by(Duration::from_millis(10), Duration::from_secs(5), |world| {
         (0..world.hosts.len()).all(|host| serving(world, host, &shop_name()) == 2)
     });
@@ -61,12 +61,12 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     });
     assert!(back.is_some(), "one good answer brings it back: {}", run.describe());
 
-    // An agent that comes back believes what was so until it finds otherwise.
+    // A restarted agent assumes the previous state until a probe contradicts it.
     for host in 0..run.n() {
         run.world.kill_agent(host);
         run.world.run_for(Duration::from_millis(200));
         run.world.start_agent(host);
-        // It asks the others anew what they run; they go by what it says of its own.
+        // It has to refetch the other hosts' replicas, while they rely on its reports about its own.
         let viewers = |n: usize| (0..n).filter(move |viewer| *viewer != host || n == 1);
         for _ in 0..400 {
             run.world.run_for(Duration::from_millis(20));
@@ -75,7 +75,7 @@ pub(crate) fn ready_and_live(run: &mut Run) {
         }
     }
 
-    // The check is no part of the container: another one replaces nothing.
+    // The check is not part of the container, so changing it replaces nothing.
     let before = run.web();
     run.up(&asked(shop_of("late:1", 3, "1"), None, Some(check())), "up");
     run.expect_settled("with a live check");

@@ -1,4 +1,4 @@
-//! Secrets that change while their replicas go on (`x-reload`), whatever happens to agents and hosts meanwhile.
+//! Rotates secrets in running replicas (`x-reload`) while agents and hosts fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,12 +27,12 @@ fn shop_with(secret: &str) -> Revision {
     shop
 }
 
-/// The copies of `web` that run.
+/// Returns the running replicas of `web`.
 fn copies(run: &Run) -> BTreeSet<(ReplicaId, Generation)> {
     run.world.running_of("web").map(|one| (one.replica, one.generation)).collect()
 }
 
-/// All replicas run with this secret, and so say the plan and the engines.
+/// Asserts that all replicas use this secret, according to both the plan and the engines.
 fn expect_secret(run: &Run, secret: &str, when: &str) {
     let specs: BTreeMap<_, _> = run.web().into_iter().map(|a| (a.replica, a.spec_hash)).collect();
     let mut found = 0;

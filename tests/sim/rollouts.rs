@@ -1,4 +1,4 @@
-//! Updates that fail, wait or are undone, whatever happens to the hosts meanwhile.
+//! Updates that fail, pause or roll back, under host failures.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use crate::world::World;
 
 /// Replicas of `web`.
 const WANTED: u32 = 4;
-/// Longest time for an update to be undone.
+/// Timeout for a rollback.
 const UNDONE: Duration = Duration::from_secs(120);
 
 fn policy(parallelism: u32, start_first: bool) -> UpdatePolicy {
     UpdatePolicy { parallelism, start_first: Some(start_first), ..UpdatePolicy::default() }
 }
 
-/// The hash of the spec that all replicas of `web` run; none when they run several.
+/// Returns the spec hash shared by all replicas of `web`, or `None` if they differ.
 fn spec(run: &Run) -> Option<String> {
     let web = run.web();
     let first = web.first()?.spec_hash.clone();
@@ -33,7 +33,7 @@ fn rollout_on(world: &World, host: usize) -> Option<Rollout> {
     core.state().plan(&shop_name())?.rollouts.get(&"web".into()).cloned()
 }
 
-/// Whether all hosts that run say that the update of `web` is so far.
+/// Returns true if all running hosts report this stage for the update of `web`.
 fn all_say(world: &World, stage: Option<Stage>) -> bool {
     let hosts = (0..world.hosts.len()).filter(|host| world.hosts[*host].core.is_some());
     hosts.map(|host| rollout_on(world, host).map(|r| r.stage)).all(|found| found == stage)
@@ -44,7 +44,7 @@ fn expect_stage(run: &mut Run, stage: Option<Stage>, when: &str) {
     assert!(found, "not {stage:?} {when}: {}", run.describe());
 }
 
-/// All is as it was before the update, and everybody says so.
+/// Asserts that the update was fully rolled back, and that all hosts report it.
 fn expect_undone(run: &mut Run, before: &str, bad: &str, when: &str) {
     expect_stage(run, Some(Stage::RolledBack), when);
     run.expect_settled(when);
@@ -57,7 +57,7 @@ fn expect_undone(run: &mut Run, before: &str, bad: &str, when: &str) {
     assert!(said.is_some_and(|said| said.starts_with("replica `web/")), "no reason {when}");
 }
 
-/// A good app with enough replicas; returns the hash of its spec.
+/// Deploys a healthy app with enough replicas, and returns its spec hash.
 fn begin(run: &mut Run, tag: &str) -> String {
     run.up(&shop(WANTED, tag), "up");
     run.expect_settled("before the update");
@@ -69,7 +69,7 @@ fn bad(image: &str, policy: UpdatePolicy) -> Revision {
     updated_by(shop_of(image, WANTED, "bad"), policy)
 }
 
-/// Bad versions are undone by themselves, and every host serves as many as it should all along.
+/// Bad versions roll back automatically, and every host routes to enough replicas throughout.
 pub(crate) fn bad_versions(run: &mut Run) {
     for image in ["crash:1", "hungry:1", "sick:1", "none:1"] {
         let parallelism = 1 + run.rng.below(2) as u32;
@@ -81,7 +81,7 @@ pub(crate) fn bad_versions(run: &mut Run) {
         run.world.met.bad_revisions += 1;
         expect_undone(run, &before, image, &format!("after {image} was rolled back"));
         run.world.floor = None;
-        // The same once more is another try, and ends the same; a change of the number is none.
+        // Resubmitting is a new attempt with the same result. Scaling is not a new attempt.
         let again = run.rng.below(2) == 0;
         if again {
             run.up(&bad(image, policy(parallelism, start_first)), "up");
@@ -98,8 +98,8 @@ pub(crate) fn bad_versions(run: &mut Run) {
     }
 }
 
-/// What is new, has no health check and ends a while after it came up is at no moment taken for good,
-/// and is found to fail in the end.
+/// A new service without a health check that crashes soon after it starts never counts as stable, and is eventually
+/// reported as failed.
 pub(crate) fn bad_first(run: &mut Run) {
     for (image, monitor_ms) in [("crash:1", None), ("hungry:1", None), ("latecrash:1", Some(8_000))]
     {
@@ -153,7 +153,7 @@ pub(crate) fn watched(run: &mut Run) {
     assert!(!is_watched_soon(run, version("mute:1", &["80/tcp"])), "it does not listen");
 }
 
-/// Versions that never answer, or only badly, are undone, and as many serve as should all along.
+/// Versions whose probes hang or fail are rolled back, and enough replicas serve throughout.
 pub(crate) fn never_ready(run: &mut Run) {
     for image in ["mute:1", "rude:1"] {
         run.up(&asked(shop(WANTED, "good"), Some(check()), None), "up");
@@ -171,7 +171,7 @@ pub(crate) fn never_ready(run: &mut Run) {
     }
 }
 
-/// The agent of the coordinator is killed at any step of an update that fails, and of its undoing.
+/// Kills the coordinator's agent at any step of a failing update or its rollback.
 pub(crate) fn coordinator_dies_while_undoing(run: &mut Run) {
     let first = run.rng.below(6);
     for step in [first, first + 3] {
@@ -211,7 +211,7 @@ fn plan_number(run: &Run) -> u64 {
     cores.filter_map(|core| Some(core.state().plan(&shop_name())?.number)).max().unwrap_or_default()
 }
 
-/// The cluster falls apart while a bad version is rolled out; both sides find the same.
+/// The cluster is partitioned during a bad rollout, and both sides reach the same verdict.
 pub(crate) fn bad_version_in_a_partition(run: &mut Run) {
     let image = ["sick:1", "crash:1", "none:1"][run.rng.below(3) as usize];
     let before = begin(run, "good");
@@ -229,7 +229,7 @@ pub(crate) fn bad_version_in_a_partition(run: &mut Run) {
     run.world.met.undone += 1;
 }
 
-/// A few replicas try a new version, and the others follow when somebody says so, or go back.
+/// A few replicas run the new version until a user promotes it or rolls it back.
 pub(crate) fn canary(run: &mut Run) {
     let canary = Canary::Percent(25);
     let policy = UpdatePolicy { canary: Some(canary), ..policy(2, true) };
@@ -243,7 +243,7 @@ pub(crate) fn canary(run: &mut Run) {
         let new = || run.web().iter().filter(|a| a.spec_hash != before).count();
         assert_eq!(new(), 1, "one of four is the canary: {}", run.describe());
         run.world.floor = None;
-        // What happens meanwhile makes it no more than that.
+        // Faults in the meantime must not widen the canary.
         let coordinator = run.world.coordinator_of(&shop_name());
         run.lose_power(coordinator);
         run.world.power_on(coordinator);
@@ -265,7 +265,7 @@ pub(crate) fn canary(run: &mut Run) {
     }
 }
 
-/// An update that is to be paused when it fails stands still, and somebody decides.
+/// An update that is set to pause on failure waits for a user's decision.
 pub(crate) fn paused(run: &mut Run) {
     let before = begin(run, "good");
     let policy = UpdatePolicy { failure_action: FailureAction::Pause, ..policy(2, true) };
@@ -290,8 +290,8 @@ pub(crate) fn paused(run: &mut Run) {
     run.world.floor = None;
 }
 
-/// Programs that end at once when they are asked to, and such that do not end at all: nobody sends to
-/// them any more when they are asked. That is checked whenever a container is stopped.
+/// Traffic is drained before a container is asked to stop, whether it exits immediately or never. This is checked at
+/// every container stop.
 pub(crate) fn stops(run: &mut Run) {
     for image in ["sudden:1", "stubborn:1"] {
         run.up(&shop_of(image, WANTED, "1"), "up");

@@ -1,4 +1,4 @@
-//! One run: a cluster that was brought up, and what a scenario does to it and expects of it.
+//! One simulation run: a running cluster, and the actions and assertions that scenarios use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::checks::{agree, converged, serving, settled};
 use crate::met::Met;
 use crate::world::World;
 
-/// Time for a cluster to form and for anything to be repaired.
+/// Timeout for a cluster to form or recover.
 pub(crate) const LONG: Duration = Duration::from_secs(90);
 
-/// Time between two looks at all there is, when nobody measures how long it takes.
+/// Interval between full checks when the elapsed time is not being measured.
 const SELDOM: Duration = Duration::from_millis(500);
 
 /// One run.
@@ -23,10 +23,10 @@ pub(crate) struct Run {
     pub(crate) rng: Rng,
 }
 
-/// A scenario: what is done in a run. Panics when something that must hold does not.
+/// The steps of a run. Panics if an invariant is violated.
 pub(crate) type Scenario = fn(&mut Run);
 
-/// Makes one run. Panics, with the seed, when something that must hold does not.
+/// Runs a scenario once. Panics, with the seed, if an invariant is violated.
 pub(crate) fn run(name: &'static str, scenario: Scenario, seed: u64, hosts: usize) -> Met {
     let told = Told { name, seed, hosts };
     let mut run = Run::begin(seed, hosts);
@@ -68,7 +68,7 @@ fn print(when: &str, world: &mut World) {
     }
 }
 
-/// Says which run failed when it is dropped by a panic.
+/// Prints the failed run when dropped during a panic.
 struct Told {
     name: &'static str,
     seed: u64,
@@ -102,20 +102,20 @@ impl Run {
         self.world.hosts.len()
     }
 
-    /// Some host.
+    /// Returns a random host.
     pub(crate) fn any(&mut self) -> usize {
         let n = self.n() as u64;
         self.rng.below(n) as usize
     }
 
-    /// All hosts, in some order.
+    /// Returns all hosts in random order.
     pub(crate) fn shuffled(&mut self) -> Vec<usize> {
         let mut order: Vec<usize> = (0..self.n()).collect();
         self.rng.shuffle(&mut order);
         order
     }
 
-    /// All hosts in two parts, neither of them empty.
+    /// Splits the hosts into two non-empty groups.
     pub(crate) fn two_parts(&mut self) -> (Vec<usize>, Vec<usize>) {
         let mut one = self.shuffled();
         let at = 1 + self.rng.below(self.n() as u64 - 1) as usize;
@@ -130,8 +130,8 @@ impl Run {
     fn settle_hosts(&mut self) {
         let n = self.n();
         let limit = self.world.now + LONG;
-        // Nobody is forgotten meanwhile, so who has found all need not be asked again: of hundreds
-        // of hosts that would take most of the time.
+        // No host is forgotten here, so skip those that already know all others. With hundreds of hosts, rechecking
+        // them would dominate the run time.
         let mut found = 0;
         let all = self.world.run_until(limit, |world| {
             let mut rest = world.running().skip(found);
@@ -145,7 +145,7 @@ impl Run {
         assert!(all, "{n} hosts did not find each other");
     }
 
-    /// Submits from some host until one takes it.
+    /// Submits from a random host until one accepts.
     pub(crate) fn up(&mut self, revision: &Revision, command: &str) {
         for _ in 0..100 {
             let at = self.any();
@@ -185,14 +185,14 @@ impl Run {
         Some(core.state().plan(&shop_name())?.number)
     }
 
-    /// The same while the agent of a host that was removed runs: nobody else minds it.
+    /// Expects the cluster to settle while a removed host's agent still runs. The others ignore it.
     pub(crate) fn expect_settled_beside(&mut self, removed: usize, when: &str) {
         let core = self.world.hosts[removed].core.take();
         self.expect_settled(when);
         self.world.hosts[removed].core = core;
     }
 
-    /// All hold the same within 5 s of virtual time after a heal.
+    /// Asserts that all hosts converge within 5 s of virtual time after a partition heals.
     pub(crate) fn expect_agreement(&mut self, when: &str) {
         let limit = Duration::from_secs(if self.n() > 10 { 8 } else { 5 });
         let took = self.world.wait_for(limit, agree);
@@ -200,7 +200,7 @@ impl Run {
         self.world.met.heal = self.world.met.heal.max(took);
     }
 
-    /// Runs for so many seconds; after none of them is a host dead in the eyes of another.
+    /// Runs for `seconds`, and asserts after each second that no host is considered dead.
     #[track_caller]
     pub(crate) fn expect_all_alive(&mut self, seconds: u64, when: &str) {
         for _ in 0..seconds {
@@ -210,7 +210,7 @@ impl Run {
         }
     }
 
-    /// Runs for so long; on no host that runs do fewer of `web` ever serve.
+    /// Runs for `time`, and asserts that every running host always sees at least `least` serving `web` replicas.
     pub(crate) fn expect_serving(&mut self, least: u32, time: Duration, when: &str) {
         let (app, limit) = (shop_name(), self.world.now + time);
         let mut found = None;
@@ -251,8 +251,8 @@ impl Run {
         self.world.start_agent(victim);
     }
 
-    /// Cuts the power of a host and expects what follows: all know of it, no traffic goes there,
-    /// and its replicas without data run elsewhere.
+    /// Cuts a host's power, and asserts that all hosts notice, that it gets no traffic, and that its stateless replicas
+    /// fail over.
     pub(crate) fn lose_power(&mut self, victim: usize) {
         let id = self.world.hosts[victim].id.clone();
         let wanted = self.web().len();
@@ -288,7 +288,7 @@ impl Run {
         self.world.met.failover = self.world.met.failover.max(took);
     }
 
-    /// No host that runs sends packets to a host that lost its power, if another one serves.
+    /// Asserts that no running host routes to a powered-off host if another one is serving.
     fn expect_no_traffic_to(&self, dead: usize) {
         let subnet = self.world.hosts[dead].subnet;
         for host in self.world.running() {

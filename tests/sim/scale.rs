@@ -1,5 +1,4 @@
-//! Large clusters: what idle hosts send each other, how soon a new host has all state, and what happens while hosts
-//! come and go all the time.
+//! Large clusters: idle traffic, the time for a new host to sync, and behaviour under constant churn.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,10 +17,10 @@ use crate::year::{app, app_name, weighed};
 const CONFIGS: usize = 10;
 /// Longest wait for anything.
 const LIMIT: Duration = Duration::from_secs(300);
-/// The share of the hosts that leave in a minute. As many come back.
+/// Fraction of hosts that leave per minute. The same number return.
 const CHURN: f64 = 0.05;
 
-/// Returns true if all hosts take each other for alive and have the same state.
+/// Returns true if all hosts consider each other alive and have the same state.
 pub(crate) fn is_equal(world: &World) -> bool {
     let n = world.running().count();
     let mut cores = world.running().filter_map(|host| host.core.as_ref());
@@ -33,19 +32,19 @@ pub(crate) fn is_equal(world: &World) -> bool {
     })
 }
 
-/// Measures each of these goals, and panics if one is missed: what a year of updates leaves behind.
+/// Measures the state left by a year of updates. Panics if a goal is missed.
 pub(crate) fn print_year() {
     let mut figures = Figures::of("scale year");
     let months = weighed(50, 100, 12);
     let name = "memory of an agent after a year of updates, 50 hosts, 100 apps";
     figures.add(name, AGENT + months[11].memory, 60.0, "MB", "-");
-    // Until then, each app has as many revisions as are kept.
+    // By then, each app has reached its revision limit.
     let name = "its store on disk, the last month's largest size by the second's";
     figures.add(name, months[11].disk / months[1].disk, 1.1, "", "-");
     figures.finish();
 }
 
-/// The same for a cluster with a large state.
+/// Checks the goals for a cluster with a large state.
 pub(crate) fn print_configs() {
     let mut figures = Figures::of("scale configs");
     let joined = measured(|| join_with_configs(15));
@@ -53,7 +52,7 @@ pub(crate) fn print_configs() {
     figures.finish();
 }
 
-/// The same for a cluster with ten replicas on each of many hosts.
+/// Checks the goals for a large cluster with ten replicas per host.
 pub(crate) fn print_replicas(hosts: usize) {
     let mut figures = Figures::of("scale replicas");
     let Large { idle, joined } = measured(|| large(hosts, hosts / 10, 100));
@@ -64,7 +63,7 @@ pub(crate) fn print_replicas(hosts: usize) {
     figures.finish();
 }
 
-/// The same for a cluster of which a part is always away.
+/// Checks the goals for a cluster in which some hosts are always offline.
 pub(crate) fn print_churn(hosts: usize) {
     let mut figures = Figures::of("scale churn");
     let Churn { traffic, equal, grown } = measured(|| churn(hosts, 3));
@@ -131,7 +130,7 @@ pub(crate) struct Large {
     pub(crate) joined: Duration,
 }
 
-/// Runs apps with so many replicas each, waits, and adds a host.
+/// Runs apps with `replicas` replicas each, waits, and adds a host.
 pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> Large {
     let mut world = begin(hosts);
     for n in 0..apps {
@@ -147,13 +146,13 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> Large {
     let took = took.unwrap_or_else(|| panic!("{} of {all} replicas serve", serving(&world)));
     println!("{all} replicas serve after {:.0} s", took.as_secs_f64());
     wait(&mut world, "after the rollout", is_equal);
-    // Until the last news has gone round.
+    // Wait for the last gossip to propagate.
     world.run_for(Duration::from_secs(60));
     let idle = traffic(&mut world, |world| world.run_for(Duration::from_secs(30)));
     Large { idle, joined: join(&mut world) }
 }
 
-/// Returns how long a new host needs for the state with so many apps, each of which has 14 MB of configs.
+/// Returns how long a new host takes to sync `apps` apps with 14 MB of configs each.
 pub(crate) fn join_with_configs(apps: usize) -> Duration {
     let mut world = begin(3);
     for n in 0..apps {
@@ -177,7 +176,7 @@ pub(crate) struct Churn {
     pub(crate) grown: f64,
 }
 
-/// Lets hosts leave and come back for so many minutes, at 10 % loss.
+/// Runs host churn for `minutes`, at 10 % loss.
 pub(crate) fn churn(hosts: usize, minutes: u32) -> Churn {
     let mut world = begin(hosts);
     world.wires.loss = 100;

@@ -1,5 +1,5 @@
-//! Services whose number of replicas follows what is measured: a step and a sine of load, numbers that
-//! vanish, coordinators that die meanwhile. Hosts measure as agents do; the load is shared by what runs.
+//! Horizontal autoscaling under step and sine loads, missing metrics and coordinator failures. Hosts report usage as
+//! agents do, and the running replicas share the load.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::run::Run;
 
 /// Thousandths of a CPU that each replica reserves.
 const RESERVED: u64 = 100;
-/// CPUs that each replica should take: half of that.
+/// Target CPUs per replica: half of the reservation.
 const AIM: f64 = 0.05;
 /// Time between two decisions.
 const PERIOD: Duration = Duration::from_secs(15);
-/// Time between two measurements of a host, as agents have it for that period.
+/// Reporting interval that agents use for this decision interval.
 const ROUND: Duration = Duration::from_secs(5);
-/// The window for shrinking.
+/// The scale-down window.
 const WINDOW: Duration = Duration::from_secs(300);
 
 /// The shop with rules for `web`.
@@ -44,7 +44,7 @@ fn scaled(replicas: u32) -> Revision {
     revision
 }
 
-/// What the rules come to, as a host that runs sees it.
+/// Returns the autoscaler's result, as seen by a running host.
 fn scaling(run: &Run) -> Option<Scaling> {
     let plans =
         run.world.running().filter_map(|host| host.core.as_ref()?.state().plan(&shop_name()));
@@ -55,8 +55,7 @@ fn target(run: &Run) -> u32 {
     scaling(run).map_or(0, |scaling| scaling.target)
 }
 
-/// Every host that runs tells what its replicas take of a load that all share; none when nothing can be
-/// measured.
+/// Every running host reports its replicas' share of the total load. `None` means that no metrics are available.
 fn measure(run: &mut Run, cpus: Option<f64>) {
     let n = run.world.running_of("web").count().max(1);
     let each = cpus.map(|cpus| rounded(cpus / n as f64, AIM));
@@ -79,11 +78,11 @@ fn measure(run: &mut Run, cpus: Option<f64>) {
     }
 }
 
-/// Runs for so long under a load by the seconds since it began; the target, second by second.
+/// Runs for `time` under a load given as a function of elapsed seconds. Returns the target for each second.
 fn under(run: &mut Run, time: Duration, load: impl Fn(f64) -> Option<f64>) -> Vec<u32> {
     let mut targets = Vec::new();
     for second in 0..time.as_secs() {
-        // By the clock, so that many short runs are as one long run.
+        // Align to the clock, so that many short runs behave like one long run.
         if (run.world.now.0 / 1_000).is_multiple_of(ROUND.as_secs()) {
             let cpus = load(second as f64).map(|replicas| replicas * AIM);
             measure(run, cpus);
@@ -94,40 +93,40 @@ fn under(run: &mut Run, time: Duration, load: impl Fn(f64) -> Option<f64>) -> Ve
     targets
 }
 
-/// How often it turned round.
+/// Counts the changes of direction.
 fn reversals(targets: &[u32]) -> usize {
     let signs = targets.windows(2).map(|pair| pair[1].cmp(&pair[0])).filter(|sign| sign.is_ne());
     let signs: Vec<_> = signs.collect();
     signs.windows(2).filter(|pair| pair[0] != pair[1]).count()
 }
 
-/// A cluster whose shop has so many replicas of `web` by its rules.
+/// Deploys the shop and lets its rules scale `web` to `replicas`.
 fn begin(run: &mut Run, replicas: u32) {
     run.up(&scaled(replicas), "up");
     run.expect_settled("with rules");
     assert_eq!(target(run), replicas, "it begins where the file says: {}", run.describe());
-    // So long that the beginning is forgotten.
+    // Run long enough for the initial samples to expire.
     let load = f64::from(replicas);
     let targets = under(run, WINDOW, |_| Some(load));
     assert!(targets.iter().all(|target| *target == replicas), "a steady load: {targets:?}");
 }
 
-/// What was measured of scaling.
+/// Autoscaling measurements.
 #[derive(Debug, Default)]
 pub(crate) struct Scaled {
-    /// From each step of the load until the target was what it asks for.
+    /// Time from each load step until the target matched the load.
     pub(crate) reached: Vec<Duration>,
-    /// From each step until as many replicas ran.
+    /// Time from each load step until that many replicas ran.
     pub(crate) ran: Vec<Duration>,
-    /// The most turns within any window of a sine.
+    /// Maximum number of reversals in any window under the sine load.
     pub(crate) turns: usize,
-    /// The longest time in which a sine had fewer replicas than it took.
+    /// The longest time with too few replicas under the sine load.
     pub(crate) short: Duration,
     /// Changes while nothing was measured.
     pub(crate) moved_blind: usize,
 }
 
-/// Steps of load from each number to each other, a sine, and nothing measured for half an hour.
+/// Applies load steps between replica counts, then a sine load, then 30 minutes without metrics.
 pub(crate) fn follow(hosts: usize, steps: &[(u32, u32)], seed: u64) -> Scaled {
     let mut scaled = Scaled::default();
     let mut run = Run::begin(seed, hosts);
@@ -160,7 +159,7 @@ pub(crate) fn follow(hosts: usize, steps: &[(u32, u32)], seed: u64) -> Scaled {
     scaled
 }
 
-/// The load steps to what `to` replicas take.
+/// Steps the load to a level that needs `to` replicas.
 fn step(run: &mut Run, to: u32, scaled: &mut Scaled) {
     let began = run.world.now;
     let (mut reached, mut ran) = (None, None);
@@ -180,8 +179,8 @@ fn step(run: &mut Run, to: u32, scaled: &mut Scaled) {
     assert!(after.iter().all(|target| *target == to), "it stays: {after:?}");
 }
 
-/// The load falls, and the coordinator dies within the window: the next one neither forgets the load before nor
-/// waits for longer than a window more. Then numbers vanish while a coordinator dies, and nothing moves.
+/// The load drops and the coordinator dies within the window. Its successor remembers the earlier load, and waits at
+/// most one extra window. Then metrics disappear while a coordinator dies, and nothing changes.
 pub(crate) fn coordinators_die(run: &mut Run) {
     begin(run, 2);
     let up = under(run, 3 * PERIOD, |_| Some(6.0));

@@ -1,4 +1,4 @@
-//! What is done to a cluster in a run, drawn from the seed.
+//! Seeded scenarios: the commands and faults applied to a cluster in a run.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::apps::{removed, shop, shop_of, updated_by};
 use crate::checks::serving;
 use crate::run::Run;
 
-/// Scales, updates in two ways, removes, comes again; nothing fails.
+/// Scales, updates in two ways, removes and redeploys the app, without faults.
 pub(crate) fn calm(run: &mut Run) {
     for replicas in [5, 1, 4] {
         run.up(&shop(replicas, "1"), "scale");
@@ -64,7 +64,7 @@ pub(crate) fn one_death(run: &mut Run) {
     run.expect_settled("after the host came back");
 }
 
-/// The cluster falls into two parts that are both changed, and heals.
+/// Partitions the cluster, changes both sides, and heals it.
 pub(crate) fn partitions(run: &mut Run) {
     for _ in 0..2 {
         let (a, b) = run.two_parts();
@@ -90,7 +90,7 @@ pub(crate) fn partitions(run: &mut Run) {
     }
 }
 
-/// A tenth of all packets is lost, some come twice, all in any order.
+/// Drops 10 % of all packets, duplicates some, and reorders them all.
 pub(crate) fn loss(run: &mut Run) {
     run.world.wires.loss = 100;
     run.world.wires.duplicate = 100;
@@ -101,7 +101,7 @@ pub(crate) fn loss(run: &mut Run) {
     assert!(run.world.called_dead().is_empty());
 }
 
-/// Everything takes long to arrive, some of it longer: a round trip is up to a second.
+/// High latency with jitter: a round trip takes up to a second.
 pub(crate) fn latency(run: &mut Run) {
     for (delay_ms, jitter_ms) in [(25, 10), (100, 40), (400, 100)] {
         run.world.wires.delay = Duration::from_millis(delay_ms);
@@ -132,7 +132,7 @@ pub(crate) fn one_way(run: &mut Run) {
     run.expect_settled("after the cut");
 }
 
-/// Agents are stopped and go on: a short pause moves nothing.
+/// Agents are paused and resumed. A short pause moves nothing.
 pub(crate) fn pauses(run: &mut Run) {
     for seconds in [3, 8] {
         let victim = run.any();
@@ -175,7 +175,7 @@ fn ids(run: &Run, host: usize) -> Vec<String> {
     containers.into_iter().map(|container| container.id).collect()
 }
 
-/// Containers are killed and fall ill; engines stop answering for a while.
+/// Containers are killed or become unhealthy, and engines stop responding for a while.
 pub(crate) fn containers_fail(run: &mut Run) {
     for _ in 0..10 {
         harm(run);
@@ -208,19 +208,19 @@ pub(crate) fn harm(run: &mut Run) {
     if run.rng.below(2) == 0 {
         run.world.hosts[victim].engine.set_up(true);
     }
-    // An event of the engine may be lost; then it is found at the next look.
+    // An engine event may be lost, in which case the next poll finds the change.
     if run.rng.below(4) > 0 {
         run.world.look(victim);
     }
 }
 
-/// A Revision that cannot run takes nothing away, and the next one replaces it.
+/// A revision that cannot run causes no downtime, and the next one replaces it.
 pub(crate) fn bad_revisions(run: &mut Run) {
     for image in ["crash:1", "sick:1", "none:1", "latecrash:1"] {
         let first = updated_by(shop_of(image, 3, "2"), UpdatePolicy::default());
         run.up(&first, "up");
         run.world.met.bad_revisions += 1;
-        // What ends only after it has served for a while is found out at the first copy.
+        // A version that crashes only after serving for a while is caught at the first replica.
         let least = if image == "latecrash:1" { 2 } else { 3 };
         run.expect_serving(least, Duration::from_secs(60), "beside a bad revision");
         let core = run.world.running().next().and_then(|host| host.core.as_ref());
@@ -246,7 +246,7 @@ pub(crate) fn drain(run: &mut Run) {
     run.expect_settled("after the host is active again");
 }
 
-/// More than half of the hosts vanish at once: the rest takes over bit by bit, up to its capacity.
+/// More than half of the hosts fail at once. The rest take over gradually, up to their capacity.
 pub(crate) fn mass_failure(run: &mut Run) {
     const MEMORY: u64 = 1 << 30;
     const REPLICAS: u32 = 24;
@@ -268,7 +268,7 @@ pub(crate) fn mass_failure(run: &mut Run) {
     for _ in 0..60 {
         run.world.run_for(Duration::from_millis(500));
         let now: usize = alive.iter().map(|host| ids(run, *host).len()).sum();
-        // Two at once on each, and a start takes about as long as this step.
+        // Each host starts two at a time, and a start takes about as long as this step.
         assert!(now <= last + 5 * alive.len(), "a storm: from {last} to {now} containers");
         last = now;
     }
@@ -277,7 +277,7 @@ pub(crate) fn mass_failure(run: &mut Run) {
     let reasons = plan.waiting.values();
     let short = reasons.filter(|w| matches!(w, Waiting::NoHostFits { .. })).count() as u64;
     for host in &alive {
-        // 1 GiB holds eight that reserve nothing, beside what was there before.
+        // 1 GiB fits eight replicas without reservations, in addition to the existing ones.
         let web = ids(run, *host).len();
         assert!(web <= 11, "{web} containers on a small host: {}", run.describe());
     }
@@ -321,8 +321,8 @@ fn volumes_of(run: &Run, host: usize) -> Vec<String> {
     volumes.into_iter().map(|volume| volume.name).collect()
 }
 
-/// Removes a host at some other one; all hosts know of it within 5 s. Returns the containers there
-/// were on each host.
+/// Removes a host through another one, and asserts that all hosts know within 5 s. Returns the containers that each
+/// host had.
 fn remove(run: &mut Run, victim: usize) -> Vec<Vec<String>> {
     let kept = (0..run.n()).map(|host| ids(run, host)).collect();
     let id = run.world.hosts[victim].id.clone();

@@ -153,7 +153,7 @@ pub(crate) fn two_hosts(run: &mut Run) {
     let id = run.world.hosts[from].id.clone();
     run.world.event(1 - from, Event::Removed(id));
     expect_elsewhere(run, "notes", from);
-    // It returns without a network, and does not know.
+    // It returns without a network, unaware of its removal.
     run.world.power_on(from);
     run.world.run_for(LONG);
     assert_eq!(host_of(&run.world, "notes"), Some(1 - from));

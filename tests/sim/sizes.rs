@@ -1,5 +1,5 @@
-//! Replicas that are given what is measured that they need, while they run: containers keep their ids and
-//! starts whatever is given them, coordinators die meanwhile, an engine refuses, and the file takes it back.
+//! Vertical autoscaling of running replicas. Containers keep their ids and start times across resizes, while
+//! coordinators die, an engine rejects a resize, and the file turns the feature off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::run::Run;
 
 const MIB: u64 = 1 << 20;
 const WINDOW: Duration = Duration::from_secs(60);
-/// What the file gives, and what replicas come to take of it.
+/// The limits in the file, and below, the limits that idle replicas end up with.
 const FILE: (u64, u64) = (1_000, 256);
 const IDLE: (u64, u64) = (230, 46);
 
-/// The shop with limits for `web`, which may be others when `vertical` says so.
+/// The shop with limits for `web`, which are autoscaled if `vertical` is set.
 fn sized(replicas: u32, vertical: bool) -> Revision {
     let mut revision = shop(replicas, "sized");
     let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
@@ -43,7 +43,7 @@ fn containers(run: &Run) -> Vec<Container> {
     run.world.running_of("web").collect()
 }
 
-/// Which containers there are, and when each was started.
+/// Returns all containers with their start times.
 fn starts(run: &Run) -> BTreeSet<(String, String, i64)> {
     containers(run).into_iter().map(|c| (c.name, c.id, c.started)).collect()
 }
@@ -57,7 +57,7 @@ fn all_have(run: &Run, amounts: (u64, u64)) -> bool {
     !all.is_empty() && all.iter().all(|container| container.limits == limits(amounts))
 }
 
-/// Runs for so long while every host tells what its replicas take now, beside what sufficed.
+/// Runs for `time` while every host reports its replicas' current usage and recommended size.
 fn under(run: &mut Run, time: Duration, (cpus, mib): (f64, f64)) {
     for second in 0..time.as_secs() {
         if second.is_multiple_of(5) {
@@ -89,7 +89,7 @@ fn measure(run: &mut Run, index: usize, cpus: f64, memory: f64) {
     run.world.event(index, Event::Measured([(shop_name(), measured)].into()));
 }
 
-/// The whole life of it.
+/// Runs the full lifecycle.
 pub(crate) fn follow(run: &mut Run) {
     run.up(&sized(3, true), "up");
     run.expect_settled("with `vertical`");
@@ -110,7 +110,7 @@ pub(crate) fn follow(run: &mut Run) {
     assert_eq!(starts(run), before, "and nothing is started again");
 }
 
-/// The next coordinator goes on with what was given, and decides nothing anew.
+/// The next coordinator keeps the assigned limits instead of recomputing them.
 fn coordinators_die(run: &mut Run, idle: (f64, f64)) {
     let decided = sizing(run).expect("it is in the Plan").decisions;
     assert_eq!(decided.len(), 1, "{decided:?}");
@@ -118,7 +118,7 @@ fn coordinators_die(run: &mut Run, idle: (f64, f64)) {
     let coordinator = run.world.coordinator_of(&shop_name());
     run.world.kill_agent(coordinator);
     run.world.met.coordinators_killed += 1;
-    // Shorter than until a host is gone for good.
+    // Too short for the host to count as permanently lost.
     under(run, Duration::from_secs(2), idle);
     run.world.start_agent(coordinator);
     run.expect_settled("with the coordinator back");
@@ -128,7 +128,7 @@ fn coordinators_die(run: &mut Run, idle: (f64, f64)) {
     assert_eq!(starts(run), before, "nothing is started again");
 }
 
-/// What is started again, or made anew, has what was given.
+/// A restarted or recreated container keeps its assigned limits.
 fn a_container_dies(run: &mut Run, idle: (f64, f64)) {
     let victim = containers(run).remove(0);
     let host = run.world.hosts.iter().position(|host| {
@@ -146,12 +146,12 @@ fn a_container_dies(run: &mut Run, idle: (f64, f64)) {
     run.expect_settled("with one less");
 }
 
-/// One host keeps its limits: that is said, the others are given more, and nobody is harmed.
+/// One host cannot change limits. This is reported, the others are resized, and no replica is disturbed.
 fn an_engine_refuses(run: &mut Run) {
     let before = starts(run);
     let stubborn = run.world.host_with("web");
     run.world.hosts[stubborn].engine.fix_limits(true);
-    // They take all they may, so that they are given half as much again.
+    // The replicas hit their limit, so it is raised by 50 %.
     under(run, WINDOW, (0.225, 30.0));
     let more = (350, IDLE.1);
     let refused = |run: &Run| {

@@ -1,5 +1,5 @@
-//! Standby copies take over from hosts that fail, are cut off, or only seem to be. [`crate::checks`] looks for two
-//! writers after every event. Copies are made by hand here, and have no content, only the time of it.
+//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::checks`] looks for two
+//! writers after every event. The scenarios create the copies, which have a timestamp but no content.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn copied(auto: bool, tag: &str) -> Revision {
     shop
 }
 
-/// Does what agents do for copies every few seconds.
+/// Runs the standby maintenance that agents perform every few seconds.
 fn tend(world: &mut World) {
     for index in 0..world.hosts.len() {
         let wall = world.wall(index);
@@ -53,15 +53,15 @@ fn tend(world: &mut World) {
     }
 }
 
-/// Time between copies where they have to be recent.
+/// Sync interval for scenarios that need recent copies.
 const OFTEN: Duration = Duration::from_secs(2);
 
-/// Runs for so long, with a copy every two seconds.
+/// Runs for `time`, syncing every two seconds.
 fn pass(run: &mut Run, time: Duration) {
     pass_by(OFTEN, run, time);
 }
 
-/// The same, with a copy every `step`.
+/// Runs for `time`, syncing every `step`.
 fn pass_by(step: Duration, run: &mut Run, time: Duration) {
     let until = run.world.now + time;
     while run.world.now < until {
@@ -101,7 +101,7 @@ fn expect_elsewhere(run: &mut Run, from: usize) -> Duration {
     took.unwrap_or_else(|| panic!("it does not run elsewhere: {}", run.describe()))
 }
 
-/// A host loses power with all that happened after the last copy, and returns when another one has taken over.
+/// A host loses power, along with all writes since the last sync, and returns after the failover.
 pub(crate) fn deaths(run: &mut Run) {
     for _ in 0..2 {
         let from = begin(run, true);
@@ -143,7 +143,7 @@ pub(crate) fn cuts(run: &mut Run) {
     }
 }
 
-/// Hosts lose power and cables, and agents die, at any moment.
+/// Random power cuts, link failures and agent crashes.
 pub(crate) fn chaos(run: &mut Run) {
     chaos_by(Duration::from_secs(10), run);
 }
@@ -182,7 +182,7 @@ fn chaos_by(step: Duration, run: &mut Run) {
     run.expect_settled("after everything was mended");
 }
 
-/// With two hosts, a copy waits for a user. The former host may not start its services before it knows.
+/// With two hosts, promotion is manual. The old host must not start its services before it learns of it.
 pub(crate) fn promoted(run: &mut Run) {
     let from = begin(run, true);
     let other = 1 - from;

@@ -1,4 +1,4 @@
-//! Secrets that the cluster stores, while hosts are cut off, away or removed.
+//! Stored secrets while hosts are partitioned, offline or removed.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn name() -> StoredName {
     StoredName { kind: StoredKind::Secret, name: "key".to_owned() }
 }
 
-/// Stores a content on a host, or removes it.
+/// Sets or removes the secret on a host.
 fn store(run: &mut Run, host: usize, letter: Option<char>) {
     let size = if run.rng.below(2) == 0 { 8 } else { LARGE };
     let text = |letter: char| String::from_iter(std::iter::repeat_n(letter, size));
@@ -27,7 +27,7 @@ fn stored(core: &Core) -> Option<char> {
     core.state().stored_text(&name()).and_then(|text| text.chars().next())
 }
 
-/// All running hosts have this content, and no part of another one.
+/// Asserts that all running hosts have this value, and no part of any other.
 fn expect(run: &mut Run, letter: Option<char>, when: &str) {
     run.expect_agreement(when);
     for host in run.world.running() {

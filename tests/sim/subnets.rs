@@ -1,5 +1,4 @@
-//! Hosts that are admitted at the same moment, by members that know each other or do not: no two of them keep the
-//! same addresses.
+//! Hosts admitted concurrently end up with distinct subnets, whether or not the admitting members are in contact.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,7 @@ use crate::run::{LONG, Run};
 use crate::world::{SimHost, World};
 
 impl SimHost {
-    /// Its addresses, now and before.
+    /// Returns the host's current and previous subnets.
     pub(crate) fn subnets(&self) -> Subnets {
         Subnets { now: self.subnet, former: self.former_subnets.clone() }
     }
@@ -43,7 +42,7 @@ impl World {
         index
     }
 
-    /// Moves a host to other addresses if it has to, as its agent does.
+    /// Moves a host to another subnet if necessary, as its agent would.
     pub(crate) fn renumber(&mut self, index: usize) {
         let core = self.hosts[index].core.as_ref().filter(|_| self.hosts[index].yields_subnet);
         let Some(next) = core.and_then(Core::next_subnet) else { return };
@@ -56,7 +55,7 @@ impl World {
     }
 }
 
-/// The slice that an agent gives to the next host.
+/// Returns the subnet that an agent would assign to the next host.
 fn given_by(world: &World, issuer: usize) -> Ipv4Net {
     let core = world.hosts[issuer].core.as_ref().expect("it runs");
     let members = core.membership().members().iter();
@@ -71,7 +70,7 @@ fn subnets(run: &Run) -> BTreeSet<Ipv4Net> {
     run.world.hosts.iter().map(|host| host.subnet).collect()
 }
 
-/// Two members admit a host each before they hear of the other's.
+/// Two members each admit a host before hearing of the other admission.
 pub(crate) fn admitted_at_once(run: &mut Run) {
     for _ in 0..3 {
         let issuers = [run.any(), run.any()];
@@ -88,8 +87,8 @@ pub(crate) fn admitted_at_once(run: &mut Run) {
     assert_eq!(run.world.met.renumbered, 0, "a host had to move");
 }
 
-/// Both sides of a partition admit a host, and give it the same addresses. One of the two may be of a version that
-/// never moves.
+/// Both sides of a partition admit a host and assign the same subnet. One of the hosts may run a version that never
+/// renumbers.
 pub(crate) fn admitted_apart(run: &mut Run) {
     let (one, other) = run.two_parts();
     run.world.wires.partition(&one, &other);
@@ -122,7 +121,7 @@ pub(crate) fn admitted_apart(run: &mut Run) {
     run.world.wires.cut.clear();
     let moved = run.world.wait_for(LONG, |world| world.met.renumbered > 0).is_some();
     assert!(moved, "two hosts keep the same addresses: {}", run.describe());
-    // What ran there runs on, with another address.
+    // Its containers keep running with new addresses.
     let after = containers(run);
     for (before, after) in before.iter().zip(&after) {
         let restarted = before.iter().find(|(id, at)| after.get(*id).is_some_and(|now| now != *at));

@@ -1,5 +1,5 @@
-//! Disks that refuse writes for a while: what their hosts decide meanwhile stays there, and nothing that was
-//! acknowledged is lost.
+//! Transient write failures. A host does not publish decisions that it cannot persist, and nothing acknowledged is
+//! lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::faults::kill_all;
 use crate::run::{LONG, Run};
 use crate::world::{Item, World};
 
-/// What an agent keeps back, and what its disk holds of its decisions.
+/// Tracks which of an agent's decisions are withheld and which are on disk.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     unwritten: Unwritten,
     is_refused: bool,
-    /// The same, also of writes that were given up.
+    /// Like `is_refused`, but includes abandoned writes.
     pub(crate) is_failing: bool,
     /// Decisions that go to disk with the next write that succeeds.
     pending: BTreeMap<RecordKey, Version>,
@@ -28,7 +28,7 @@ pub(crate) struct Held {
     written: BTreeMap<RecordKey, Version>,
 }
 
-/// What a host decides, and does not say again after a start.
+/// Returns true for a host's decisions, which it does not republish after a restart.
 fn is_decision(record: &Record, owner: &HostId) -> bool {
     let decides = match record.key {
         RecordKey::Plan(_)
@@ -48,12 +48,12 @@ fn is_decision(record: &Record, owner: &HostId) -> bool {
 }
 
 impl Held {
-    /// Whether the disk refused the last write.
+    /// Returns true if the last write failed.
     pub(crate) fn is_refused(&self) -> bool {
         self.is_refused
     }
 
-    /// What an agent begins with that finds these records on its disk.
+    /// Returns the initial state of an agent that loads these records from disk.
     pub(crate) fn of(records: &[Record], me: &HostId) -> Self {
         let mine = records.iter().filter(|record| is_decision(record, me));
         Self {
@@ -64,7 +64,7 @@ impl Held {
 }
 
 impl World {
-    /// Notes whether the disk of a host took a record. As the ledger of an agent does.
+    /// Records whether a write succeeded, as the agent's effect queue does.
     pub(crate) fn note_write(&mut self, index: usize, write: Option<&StoreWrite>, taken: bool) {
         let host = &mut self.hosts[index];
         let held = &mut host.held;
@@ -89,14 +89,14 @@ impl World {
         }
     }
 
-    /// Writes what the disk of a host refused, if there is anything.
+    /// Retries a host's failed writes, if any.
     pub(crate) fn write_again(&mut self, index: usize) {
         if self.hosts[index].held.is_refused && self.hosts[index].disk.write_again() {
             self.note_write(index, None, true);
         }
     }
 
-    /// Returns what leaves a host of a message. Nobody hears of a decision that is not on the disk of its author.
+    /// Returns the part of a message that may be sent. Decisions are withheld until their author has persisted them.
     pub(crate) fn let_out(&self, index: usize, message: Message) -> Option<Message> {
         let host = &self.hosts[index];
         let message = host.held.unwritten.strip(&host.id, message)?;
@@ -113,7 +113,7 @@ impl World {
         Some(message)
     }
 
-    /// Makes a change as an agent does: it is on disk before the core hears of it. Returns whether it was taken.
+    /// Persists a change before passing it to the core, as an agent does. Returns true if it was accepted.
     pub(crate) fn change(&mut self, index: usize, change: Event) -> bool {
         let host = &mut self.hosts[index];
         let Some(core) = &host.core else { return false };
@@ -128,7 +128,7 @@ impl World {
     }
 }
 
-/// Some disks refuse writes, again and again, while people change things and hosts lose power.
+/// Some disks repeatedly reject writes while users make changes and hosts lose power.
 pub(crate) fn disks_refuse_for_a_while(run: &mut Run) {
     for round in 0..6 {
         let (refusing, _) = run.two_parts();
@@ -144,7 +144,7 @@ pub(crate) fn disks_refuse_for_a_while(run: &mut Run) {
         let victim = run.any();
         kill_all(run, victim);
         run.world.run_for(Duration::from_secs(5));
-        // Somebody whose disk works plans: the last change is carried out everywhere.
+        // A host with a working disk plans, so the last change is applied everywhere.
         run.up(&shop(3, &format!("{round}")), "up");
         let app = shop_name();
         let done = run.world.wait_for(LONG, |world| settled(world, &app)).is_some();
@@ -173,7 +173,7 @@ fn refuse(run: &Run, hosts: &[usize], full: bool, refuse: bool) {
     }
 }
 
-/// Drains a host, or has all take replicas again. What was refused leaves no trace.
+/// Drains a host or reactivates all hosts. A rejected change leaves no trace.
 fn drain_or_not(run: &mut Run, active: bool) {
     let at = run.any();
     for subject in 0..run.n() {

@@ -1,5 +1,5 @@
-//! What a cluster weighs: the memory of one agent's core in a process of its own, and what the
-//! hosts send each other while nothing happens.
+//! Measures a cluster's overhead: the memory of one agent's core in a dedicated process, and idle traffic between
+//! hosts.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -17,15 +17,15 @@ use crate::apps::shop;
 use crate::run::Run;
 use crate::world::{SimHost, host_id, pool};
 
-/// The variable that tells a child what it is asked for.
+/// Environment variable that passes arguments to the subprocess.
 const ASKED: &str = "MUSTER_SIM_ASKED";
-/// Services of one app.
+/// Services per app.
 const SERVICES: usize = 10;
-/// Replicas of one service.
+/// Replicas per service.
 const REPLICAS: u32 = 2;
-/// What a packet carries at least on any path (RFC 9000, 14).
+/// Minimum payload that every path supports (RFC 9000, 14).
 const PACKET: u64 = 1200;
-/// IP, UDP and QUIC's own around a packet's content, in bytes.
+/// IP, UDP and QUIC overhead per packet, in bytes.
 pub(crate) const AROUND: u64 = 20 + 8 + 35;
 
 /// Runs an ignored test in a process of its own. Returns what it prints after `answer `.
@@ -41,19 +41,19 @@ pub(crate) fn in_own_process(test: &str, asked: &str) -> Vec<String> {
     answers
 }
 
-/// Returns the numbers that this process is asked for by [`in_own_process`].
+/// Returns the arguments that the parent process passed to this one.
 pub(crate) fn asked() -> Vec<usize> {
     let asked = std::env::var(ASKED).expect("`in_own_process` sets it");
     asked.split(' ').map(|number| number.parse().expect("a number")).collect()
 }
 
-/// Resident bytes that the core of one host adds to a process, in one that does nothing else.
+/// Returns the resident bytes that one host's core adds to an otherwise idle process.
 pub(crate) fn memory(hosts: usize, services: usize) -> f64 {
     let answer = in_own_process("weigh_a_core", &format!("{hosts} {services}"));
     answer[0].parse::<f64>().unwrap() / 1e6
 }
 
-/// The child of [`memory`]: prints how much larger it became.
+/// The subprocess of [`memory`]. Prints how much its memory grew.
 pub(crate) fn weigh() {
     let [hosts, services] = asked()[..] else { panic!("two numbers") };
     let before = resident();
@@ -63,13 +63,13 @@ pub(crate) fn weigh() {
     println!("answer {}", after - before);
 }
 
-/// Bytes of this process that are in memory, without its program: that is in what an idle agent has,
-/// and is another one here.
+/// Returns the resident bytes of this process, excluding the binary. The idle agent's baseline already includes its
+/// binary, and the test binary is a different one.
 pub(crate) fn resident() -> u64 {
     of_process("RssAnon:")
 }
 
-/// Bytes that the kernel says of this process (`proc(5)`, `status`).
+/// Returns a field of the process status in bytes (`proc(5)`, `status`).
 pub(crate) fn of_process(field: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux has it");
     let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("it has this");
@@ -77,7 +77,7 @@ pub(crate) fn of_process(field: &str) -> u64 {
     kib * 1024
 }
 
-/// A core that knows so many hosts, apps and services of each, as it came over the wire.
+/// Returns a core populated with these numbers of hosts, apps and services per app, as received over the wire.
 pub(crate) fn filled(hosts: usize, apps: usize, services: usize) -> Core {
     let pool = pool(hosts);
     let now = Now { moment: Moment(1), wall: WallSeconds(0) };
@@ -111,7 +111,7 @@ pub(crate) fn record(owner: HostId, key: RecordKey, body: &impl serde::Serialize
     Record { owner, key, version: Version { epoch: 1, counter: 1 }, body }
 }
 
-/// As it comes from another host.
+/// Applies a delta as if it came from another host.
 pub(crate) fn learn(core: &mut Core, delta: Delta) {
     let bytes = serde_json::to_vec(&delta).unwrap();
     let delta = serde_json::from_slice(&bytes).unwrap();
@@ -119,7 +119,7 @@ pub(crate) fn learn(core: &mut Core, delta: Delta) {
     core.handle(now, Event::Learned(Box::new(delta)), &mut Vec::new());
 }
 
-/// An app as people have them: ten variables, a health check, a volume in one service of ten.
+/// A typical app: ten variables, a health check, and a volume in every tenth service.
 fn app(n: usize, services: usize) -> Revision {
     let mut revision = Revision { app: AppName::new(format!("app-{n}")), ..shop(1, "1") };
     let template = revision.deployments[&ServiceName::from("web")].clone();
@@ -142,7 +142,7 @@ fn app(n: usize, services: usize) -> Revision {
     revision
 }
 
-/// What the hosts of a plan say of its replicas.
+/// Returns the replica statuses that a plan's hosts would report.
 pub(crate) fn statuses(plan: &Plan) -> Vec<Record> {
     let mut by_host: BTreeMap<HostId, Vec<ReplicaStatus>> = BTreeMap::new();
     for assignment in &plan.assignments {
@@ -175,7 +175,7 @@ pub(crate) fn statuses(plan: &Plan) -> Vec<Record> {
     by_host.into_iter().map(|(host, statuses)| record(host, key(), &statuses)).collect()
 }
 
-/// Packets and bytes that a host sends in a second while nothing happens, at 10 % loss.
+/// Returns the packets and bytes that an idle host sends per second, at 10 % loss.
 pub(crate) fn traffic(run: &mut Run) -> (f64, f64) {
     run.world.wires.loss = 100;
     run.world.run_for(Duration::from_secs(10));
@@ -188,7 +188,7 @@ pub(crate) fn traffic(run: &mut Run) -> (f64, f64) {
     (each(sent.values().map(|sent| sent.0).sum()), each(sent.values().map(|sent| sent.1).sum()))
 }
 
-/// Packets that so many bytes of one message need.
+/// Returns the number of packets for a message of this size.
 pub(crate) fn packets(bytes: u64) -> u64 {
     bytes.div_ceil(PACKET)
 }

@@ -1,5 +1,5 @@
-//! The seeded network: loses, delays, and cuts messages, each direction of a pair on its own. Has the
-//! limits of the real transport: message size, bandwidth and queue length.
+//! The seeded network: drops, delays and blocks messages, independently in each direction of a link. Enforces the real
+//! transport's limits on message size, bandwidth and queue length.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,26 +8,26 @@ use muster::logic::{Delta, Message, Rng, Want};
 use muster::model::Moment;
 use muster::swarm::{MESSAGE_MAX, QUEUE_BYTES_MAX, QUEUE_MAX};
 
-/// How much later a message comes that others overtake.
+/// Extra delay of a reordered message.
 const LATE: Duration = Duration::from_millis(500);
 
 /// Bandwidth of a host in each direction, in bytes per millisecond: 100 Mbit/s.
 const BYTES_A_MILLI: u64 = 12_500;
 
-/// What the network does to messages.
+/// Network faults and counters.
 #[derive(Debug, Clone)]
 pub(crate) struct Wires {
-    /// Messages lost of a thousand.
+    /// Messages dropped per thousand.
     pub(crate) loss: u64,
-    /// Messages of a thousand that arrive twice.
+    /// Messages duplicated per thousand.
     pub(crate) duplicate: u64,
-    /// Messages of a thousand that come up to [`LATE`] later.
+    /// Messages per thousand that are delayed by up to [`LATE`].
     pub(crate) late: u64,
     /// The shortest delay.
     pub(crate) delay: Duration,
-    /// Up to so much more.
+    /// Maximum additional delay.
     pub(crate) jitter: Duration,
-    /// Directions that pass nothing.
+    /// Blocked directions.
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// Messages lost so far, by chance or by a cut.
     pub(crate) lost: u64,
@@ -91,8 +91,8 @@ impl Wires {
         Some(Duration::from_millis((arrives - at) / BYTES_A_MILLI))
     }
 
-    /// After how long a message arrives, each time it does; never when it is lost. A reliable one
-    /// (a stream) is only lost by a cut; chance delays it as a retransmission would.
+    /// Returns the delay of each delivery of a message, or none if it is lost. A reliable message (a stream) is only
+    /// lost to a partition; random loss delays it as a retransmission would.
     pub(crate) fn pass(
         &mut self,
         from: usize,

@@ -1,4 +1,4 @@
-//! All hosts of one run, and the heap of what happens next.
+//! All hosts of one run, and the event queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ pub(crate) struct SimHost {
     pub(crate) address: SocketAddr,
     pub(crate) subnet: Ipv4Net,
     pub(crate) former_subnets: Vec<Ipv4Net>,
-    /// Whether it moves to other addresses; older versions do not.
+    /// Whether it renumbers on a subnet conflict. Older versions do not.
     pub(crate) yields_subnet: bool,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) availability: Availability,
@@ -47,7 +47,7 @@ pub(crate) struct SimHost {
     pub(crate) inventory: Inventory,
     /// The agent; none while it is down.
     pub(crate) core: Option<Core>,
-    /// Rises with each start of the agent, so that what was meant for an earlier one is dropped.
+    /// Incremented at each agent start, so that events for an earlier incarnation are dropped.
     pub(crate) life: u64,
     /// The agent is stopped (SIGSTOP) until then.
     pub(crate) paused_until: Moment,
@@ -60,38 +60,38 @@ pub(crate) struct SimHost {
     pub(crate) engine: FakeHost,
     /// The machine has power.
     pub(crate) powered: bool,
-    /// Seconds its wall clock is wrong by.
+    /// Wall clock offset in seconds.
     pub(crate) wall_error: i64,
     pub(crate) network: Option<NetworkIntent>,
-    /// What its kernel goes by.
+    /// The network intent that its kernel has applied.
     pub(crate) in_place: Option<NetworkIntent>,
     pub(crate) names: Arc<NameTable>,
-    /// Hosts it lets in no more.
+    /// Hosts whose connections it rejects.
     pub(crate) refused: BTreeSet<HostId>,
     /// When it made plans, within the last second.
     planned: Vec<Moment>,
-    /// When its timer rings; one that was set before for another moment is ignored.
+    /// When its timer fires. Earlier timers with a different deadline are ignored.
     wake_at: Moment,
-    /// When its engine is looked at next.
+    /// When its engine is polled next.
     pub(crate) look_at: Moment,
-    /// The highest Generation of each replica that was ever made here, and by which container.
+    /// The highest generation of each replica ever created here, with its container.
     pub(crate) made: BTreeMap<ReplicaId, (Generation, String)>,
 }
 
-/// What somebody is told who submits a revision.
+/// The result of submitting a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// It is kept.
+    /// The revision was stored.
     Taken,
-    /// Somebody else was faster.
+    /// A concurrent submit won.
     Conflict,
-    /// No disk took it; it was never there.
+    /// No disk stored the revision, so it had no effect.
     NotKept,
     /// The coordinator does not answer.
     Unreachable,
 }
 
-/// What happens at some moment.
+/// A scheduled event.
 pub(crate) enum Item {
     Wake { host: usize, life: u64, at: Moment },
     Deliver { from: usize, to: usize, message: Message },
@@ -106,7 +106,7 @@ pub(crate) enum Item {
     Writable { host: usize, life: u64, writable: bool },
 }
 
-/// All hosts, the network, and what happens next.
+/// All hosts, the network, and the event queue.
 pub(crate) struct World {
     pub(crate) now: Moment,
     pub(crate) hosts: Vec<SimHost>,
@@ -116,22 +116,21 @@ pub(crate) struct World {
     pub(crate) met: Met,
     /// What the volumes contain.
     pub(crate) contents: Contents,
-    /// Where machines come from.
+    /// The fake cloud that provides machines.
     pub(crate) cloud: Cloud,
-    /// Something was done to an engine since the invariants were last checked.
+    /// Whether an engine has changed since the invariants were last checked.
     pub(crate) dirty: bool,
-    /// Revisions that `up` said are kept.
+    /// Revisions that `up` has acknowledged.
     pub(crate) acknowledged: Vec<(AppName, RevisionId, u64)>,
-    /// A host lost power that alone held the latest Plan: whoever goes on without it is as in a
-    /// partition.
+    /// Set if the only host with the latest plan lost power. The others then behave as in a partition.
     pub(crate) apart: bool,
-    /// Every kernel leads to so many replicas of `web` that serve, after each event.
+    /// Minimum number of serving `web` replicas that every kernel must route to after each event.
     pub(crate) floor: Option<usize>,
-    /// What the next submit decides of a rollout.
+    /// The rollout decision for the next submit.
     order: Option<Decided>,
-    /// What every core does instead of handling an event. Without one, a panic ends the run.
+    /// Replaces the event handler of every core. If unset, a panic ends the run.
     pub(crate) bug: Option<quarantine::Handle>,
-    /// Packets and bytes that were sent by kind of message, once somebody counts them.
+    /// Packets and bytes sent, by message kind. `None` unless they are counted.
     pub(crate) sent: Option<BTreeMap<&'static str, (u64, u64)>>,
     /// Number of events and the CPU time that cores spent on them, by kind. `None` unless they are measured.
     pub(crate) spent: Option<BTreeMap<&'static str, (u32, Duration)>>,
@@ -141,22 +140,22 @@ pub(crate) struct World {
     next_item: u64,
 }
 
-/// Hosts for which the default pool has subnets. More of them need a larger one.
+/// Number of hosts that fit in the default pool. More hosts need a larger pool.
 const SUBNETS: usize = 240;
 /// From this number of hosts on, invariants are checked rarely, because each check looks at all containers, and disks
 /// hold no records of other hosts.
 const MANY: usize = 100;
 
-/// How long the answer to a knock is waited for.
+/// Timeout for a TCP probe.
 pub(crate) const KNOCK_LIMIT: Duration = Duration::from_secs(2);
 
-/// Plans that one host may make in a second: each is a step of an update, or of what follows it.
+/// Maximum plans per host per second. Each is a step of an update or of its follow-up.
 const PLANS_A_SECOND: usize = 30;
 
-/// How long a kernel takes to go by what it is told.
+/// Time for a kernel to apply new rules.
 const RULES: Duration = Duration::from_millis(30);
 
-/// When simulated time begins for people: a fixed day.
+/// Fixed wall clock time at which the simulation starts.
 const WALL: u64 = 1_800_000_000;
 
 impl World {
@@ -211,7 +210,7 @@ impl World {
         Now { moment: self.now, wall: self.wall(host) }
     }
 
-    /// What the wall clock of a host says.
+    /// Returns a host's wall clock time.
     pub(crate) fn wall(&self, host: usize) -> WallSeconds {
         let wall = WALL + self.now.0 / 1000;
         WallSeconds(wall.saturating_add_signed(self.hosts[host].wall_error))
@@ -222,7 +221,7 @@ impl World {
         self.queue.insert((self.now + after, self.next_item), Box::new(item));
     }
 
-    /// Runs until `until`, or until `done` says so after some event. Returns whether it did.
+    /// Runs until `until`, or until `done` holds after an event. Returns true in the latter case.
     pub(crate) fn run_until(
         &mut self,
         until: Moment,
@@ -256,12 +255,12 @@ impl World {
         done(self)
     }
 
-    /// Runs for so long.
+    /// Runs for the given time.
     pub(crate) fn run_for(&mut self, time: Duration) {
         self.run_until(self.now + time, |_| false);
     }
 
-    /// Runs until `done`, asked every 50 ms, for at most `limit`. Returns how long it took.
+    /// Runs until `done`, polled every 50 ms, for at most `limit`. Returns how long it took.
     pub(crate) fn wait_for(
         &mut self,
         limit: Duration,
@@ -270,7 +269,7 @@ impl World {
         self.wait_for_by(Duration::from_millis(50), limit, done)
     }
 
-    /// The same, asked every `step`.
+    /// Like [`Self::wait_for`], but polls every `step`.
     pub(crate) fn wait_for_by(
         &mut self,
         step: Duration,
@@ -341,7 +340,7 @@ impl World {
                 }
             }
             Item::Deliver { from, to, .. } if self.refuses(to, from) => {
-                // The transport delivers nothing of a removed host, and says why.
+                // The transport rejects messages from a removed host, and tells it why.
                 let removed = self.hosts[from].id.clone();
                 if !self.hosts[from].refused.contains(&removed) {
                     self.event(from, Event::Removed(removed));
@@ -361,7 +360,7 @@ impl World {
         host.core.is_some() && host.refused.contains(&self.hosts[other].id)
     }
 
-    /// Until when the host that an item is for does nothing.
+    /// Returns the time until which the event's host is paused.
     fn paused(&self, item: &Item) -> Option<Moment> {
         let host = match item {
             Item::Wake { host, .. }
@@ -410,7 +409,7 @@ impl World {
         }
         for effect in effects {
             if self.hosts[index].core.is_none() {
-                // The power went while it wrote; what would have followed does not.
+                // The power failed during a write, so the remaining effects are dropped.
                 break;
             }
             self.carry_out(index, effect);
@@ -445,7 +444,7 @@ impl World {
                     *bytes += length + packets * crate::weight::AROUND;
                 }
                 let size = crate::wires::size(&message);
-                // What is sent must survive the wire form. Without it, hosts share what one of them has read.
+                // Messages must survive serialization. When it is skipped, hosts share the parsed data.
                 let message = if self.bug.is_some() || self.met.events.is_multiple_of(16) {
                     let bytes = serde_json::to_vec(&message).unwrap();
                     let about = size / 3..size * 3;
@@ -455,7 +454,7 @@ impl World {
                         bytes.len()
                     );
                     let received = serde_json::from_slice(&bytes).unwrap();
-                    // Hosts share what is equal, so that a thousand of them fit into memory.
+                    // Hosts share identical data, so that 1,000 of them fit in memory.
                     if self.bug.is_none() && received == message { message } else { received }
                 } else {
                     message
@@ -483,7 +482,7 @@ impl World {
         }
     }
 
-    /// Notes whether a disk took a write; when it did not as the power went, the host is off.
+    /// Records the result of a write. If it failed because of a power cut, the host is switched off.
     pub(crate) fn see_write(&mut self, index: usize, kept: bool) {
         if !kept && self.hosts[index].disk.files.is_off() {
             self.power_off(index);
@@ -494,7 +493,7 @@ impl World {
         }
     }
 
-    /// Two hosts that both take themselves for the coordinator answer each plan with another.
+    /// Detects two rival coordinators that keep answering each other's plans with new ones.
     fn count_plan(&mut self, index: usize, write: &StoreWrite) {
         let (now, host) = (self.now, &mut self.hosts[index]);
         if !matches!(write, StoreWrite::Record(Record { owner, key: RecordKey::Plan(_), .. }) if *owner == host.id)
@@ -528,7 +527,7 @@ impl World {
         host.wake_at = Moment(u64::MAX);
         host.paused_until = Moment(0);
         host.refused.clear();
-        // An engine that does not answer is adapted when it does.
+        // An unresponsive engine is adapted once it responds.
         let _ = host.engine.adapt_networks(&host.subnets());
         let saved = host.disk.start();
         host.held = Held::of(&saved.records, &host.id);
@@ -555,7 +554,7 @@ impl World {
         self.event(index, Event::Provides(self.cloud.program.clone()));
     }
 
-    /// The agent is gone at once; containers go on.
+    /// Kills the agent immediately. Its containers keep running.
     pub(crate) fn kill_agent(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         if host.core.take().is_some() {
@@ -595,13 +594,13 @@ impl World {
         self.start_agent(index);
     }
 
-    /// What the agent does for `up`: the coordinator makes the revision and one more live host keeps it.
-    /// False when no coordinator could be reached.
+    /// Handles `up` as the agent does: the coordinator creates the revision, and one more live host stores it. Returns
+    /// false if no coordinator is reachable.
     pub(crate) fn submit(&mut self, at: usize, revision: Revision, command: &str) -> bool {
         self.submit_to_coordinator(at, revision, None, command) == Told::Taken
     }
 
-    /// The same with a decision of the rollout of `web`.
+    /// Submits a revision with a rollout decision for `web`.
     pub(crate) fn decide(&mut self, at: usize, revision: Revision, order: RolloutOrder) -> bool {
         self.order = Some(Decided { service: "web".into(), order });
         let told = self.submit_to_coordinator(at, revision, None, "rollout");
@@ -609,7 +608,7 @@ impl World {
         told == Told::Taken
     }
 
-    /// The same for whoever decided after seeing `seen`.
+    /// Submits a revision that is based on `seen`.
     pub(crate) fn submit_after(
         &mut self,
         at: usize,
@@ -641,7 +640,7 @@ impl World {
         };
         let next = match next_revision(core.state(), revision, &wish) {
             Ok(Some(next)) => SealedRevision::new(next),
-            // It is what is wanted already.
+            // This is already the desired state.
             Ok(None) => return Told::Taken,
             Err(_) => return Told::Conflict,
         };
@@ -650,7 +649,7 @@ impl World {
         let peer = alive
             .map(|(id, _)| self.index[id])
             .find(|peer| self.reaches(coordinator, *peer) && self.hosts[*peer].core.is_some());
-        // As the agent does: on disk before anybody hears of it.
+        // Like the agent, persist the revision before publishing it.
         let write = StoreWrite::Revision(Box::new(next.clone()));
         let kept = self.hosts[coordinator].disk.write_or_refuse(&write);
         self.see_write(coordinator, kept);
@@ -667,13 +666,13 @@ impl World {
         Told::Taken
     }
 
-    /// The coordinator of an app, as the first agent that runs sees it.
+    /// Returns an app's coordinator, as seen by the first running agent.
     pub(crate) fn coordinator_of(&self, app: &AppName) -> usize {
         let core = self.running().next().and_then(|host| host.core.as_ref()).expect("one runs");
         self.index[core.coordinator(app)]
     }
 
-    /// Containers of a Service that run and are not known to be ill, agents or not.
+    /// Returns a service's running containers that are not known to be unhealthy, even on hosts without an agent.
     pub(crate) fn running_of(&self, service: &'static str) -> impl Iterator<Item = Container> {
         let powered = self.hosts.iter().filter(|host| host.powered);
         let containers = powered.flat_map(|host| host.engine.truth(self.now));
@@ -685,7 +684,7 @@ impl World {
         })
     }
 
-    /// How many containers of a Service there are, whatever they do, on all hosts but one.
+    /// Counts a service's containers in any state, on all hosts except `but`.
     pub(crate) fn made_of(&self, service: &str, but: Option<usize>) -> usize {
         let hosts = self.hosts.iter().enumerate().filter(|(index, _)| Some(*index) != but);
         let powered = hosts.map(|(_, host)| host).filter(|host| host.powered);
@@ -712,7 +711,7 @@ impl World {
         self.hosts.iter().filter(|host| host.core.is_some())
     }
 
-    /// Hosts that are dead in the eyes of some running agent, by who says so.
+    /// Returns the hosts that a running agent considers dead, each paired with that observer.
     pub(crate) fn called_dead(&self) -> BTreeSet<(usize, usize)> {
         let mut dead = BTreeSet::new();
         for (index, host) in self.hosts.iter().enumerate() {
@@ -767,8 +766,8 @@ fn kind(event: &Event) -> &'static str {
     }
 }
 
-/// The members that a host knows when it starts: all others in a small cluster, a few in a large one. It hears of the
-/// rest from those. Otherwise a thousand hosts would begin with a million questions.
+/// Returns a host's initial peers: all others in a small cluster, or a few in a large one, from which it learns the
+/// rest. Otherwise 1,000 hosts would start with a million requests.
 fn known_at_start(index: usize, n: usize) -> Vec<(HostId, SocketAddr)> {
     let known: Vec<usize> = match n {
         0..MANY => (0..n).filter(|other| *other != index).collect(),
@@ -777,7 +776,7 @@ fn known_at_start(index: usize, n: usize) -> Vec<(HostId, SocketAddr)> {
     known.into_iter().map(|other| (host_id(other), address(other))).collect()
 }
 
-/// A pool for so many hosts.
+/// Returns a pool that is large enough for `hosts`.
 pub(crate) fn pool(hosts: usize) -> Ipv4Net {
     let pool = if hosts < SUBNETS { "10.208.0.0/12" } else { "10.0.0.0/8" };
     pool.parse().expect("a subnet")

@@ -1,4 +1,4 @@
-//! A year of updates, and what the hosts and their disks still hold of it.
+//! Measures the state that remains in memory and on disk after a year of updates.
 
 use std::path::Path;
 use std::time::Duration;
@@ -52,7 +52,7 @@ fn held(world: &World, host: usize) -> Held {
     Held { records: all.records.len(), revisions: all.revisions.len() }
 }
 
-/// Updates all apps each day. Returns what a host has at the end of each period of so many days.
+/// Updates all apps daily. Returns a host's state size at the end of each period of `days` days.
 pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<Held> {
     let mut world = World::new(1, hosts, &images(), &registry());
     world.wait_for_by(Duration::from_secs(1), LONG, is_equal).expect("they find each other");
@@ -76,12 +76,12 @@ pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<
 
 /// Hosts that plan an app in turn, as hosts are restarted.
 const COORDINATORS: usize = 3;
-/// Services of an app.
+/// Services per app.
 const SERVICES: usize = 5;
-/// Plans of one update.
+/// Plans per update.
 const STEPS: u64 = 3;
 
-/// What an agent has after a month, in MB.
+/// An agent's footprint after a month, in MB.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Month {
     /// What its core adds to the memory of a process.
@@ -90,7 +90,7 @@ pub(crate) struct Month {
     pub(crate) disk: f64,
 }
 
-/// Returns what one agent has after each month with 20 updates a day.
+/// Returns an agent's footprint after each month, at 20 updates a day.
 pub(crate) fn weighed(hosts: usize, apps: usize, months: usize) -> Vec<Month> {
     let answers = weight::in_own_process("weigh_a_year", &format!("{hosts} {apps} {months}"));
     let month = |answer: &String| {
@@ -104,7 +104,7 @@ fn megabytes(bytes: &str) -> f64 {
     bytes.parse::<f64>().expect("a number") / 1e6
 }
 
-/// The child of [`weighed`]: gives one core and its store the updates, as they come from other hosts.
+/// The measuring subprocess. Feeds updates to one core and its store as if they came from other hosts.
 pub(crate) fn weigh() {
     let [hosts, apps, months] = asked()[..] else { panic!("three numbers") };
     let before = weight::resident();

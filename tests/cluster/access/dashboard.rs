@@ -26,7 +26,7 @@ fn the_page_shows_every_view_and_state_of_a_fake_agent() {
 fn unittest(modules: &[&str], variables: &[(&str, &str)]) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert!(root.join(PYTHON).exists(), "`{PYTHON}` is missing; run `make setup`");
-    // Only what the lab's other commands get: a proxy or a context of whoever runs the tests must not apply.
+    // Use the same environment as other lab commands: the developer's proxy or context must not apply.
     let kept = ["PATH", "HOME", "TMPDIR", "MUSTER_LAB_DIR", "MUSTER_SCREENSHOTS"];
     let output = Command::new("timeout")
         .args(["--kill-after=5", SECONDS_MAX, PYTHON])

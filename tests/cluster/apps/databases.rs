@@ -1,4 +1,4 @@
-//! Databases whose replicas form a cluster of their own: each has a number, a name and a volume.
+//! Clustered databases, in which each replica has its own number, name and volume.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ volumes:
 /// The host and container of each replica, by its number.
 pub(crate) type Members = BTreeMap<u32, (String, String)>;
 
-/// Waits until so many replicas are ready.
+/// Waits until `count` replicas are ready.
 #[track_caller]
 pub(crate) fn members(cluster: &Cluster, app: &str, count: usize) -> Members {
     let mut members = Members::new();
@@ -92,7 +92,7 @@ fn members_of_a_database_find_one_another_and_survive_a_host() {
     write(&cluster, &first[&1], "colour", "blue");
     first.values().for_each(|member| await_value(&cluster, member, "colour", "blue"));
 
-    // A new agent finds everything as it should be.
+    // A restarted agent finds nothing to change.
     cluster.control(&["stop", "h1", "agent", "KILL"]);
     cluster.start_agent("h1");
     cluster.await_alive("h1", 3);
@@ -152,7 +152,7 @@ fn a_volume_of_one_replica_moves_with_it_alone() {
     let expected = [from, to].map(|host| format!("no. 2 on {host} notes-2"));
     assert!(starts.lines().eq(expected), "{starts}");
 
-    // A replica that comes again has its volume, which nobody deletes meanwhile.
+    // A replica that is scaled back up gets its old volume, which is kept in the meantime.
     cluster.muster_in("h1", &folder, &["scale", "notes=1"]).success();
     let pruned = cluster.muster("h1", &["volume", "prune", "--yes"]);
     assert!(!pruned.stdout.contains(&format!("{to}: notes-2")), "{pruned:?}");

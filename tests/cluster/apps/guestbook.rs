@@ -34,7 +34,7 @@ fn the_guestbook_waits_for_its_database_and_keeps_entries() {
     cluster.muster_in("h2", &example(APP), &["down", "-v"]).success();
 }
 
-/// Compares what Docker noted, on whichever hosts the two run: one kernel, so one clock.
+/// Compares Docker's timestamps. This works across hosts because they share one kernel clock.
 fn web_started_after_the_database_was_healthy(cluster: &Cluster) {
     let health = "{{range .State.Health.Log}}{{if eq .ExitCode 0}}{{.End.Unix}} {{end}}{{end}}";
     let keeper = cluster.host_of("db");
@@ -45,7 +45,7 @@ fn web_started_after_the_database_was_healthy(cluster: &Cluster) {
     let web = cluster.containers(&host, "web").remove(0);
     let started = cluster.docker(&host, &["inspect", "-f", started, &web]);
     let started: jiff::Timestamp = started.parse().expect("Docker writes RFC 3339");
-    // Docker keeps the last five results; the first good one of them is no earlier than the first.
+    // Docker keeps only the last five results, so the oldest success here may be later than the first one.
     let created = cluster.docker(&keeper, &["inspect", "-f", "{{.State.StartedAt}}", &db]);
     let created: jiff::Timestamp = created.parse().expect("Docker writes RFC 3339");
     assert!(started > created, "web {started}, db {created}");
@@ -57,7 +57,7 @@ fn web_started_after_the_database_was_healthy(cluster: &Cluster) {
     }
 }
 
-/// The HTTP status of a form that was sent.
+/// Submits a form and returns the HTTP status.
 fn sign(cluster: &Cluster, host: &str, form: &str) -> String {
     let url = format!("http://{}:{PORT}/", cluster.address(host));
     wait_for("the page answers", SOON, || cluster.page(host, PORT).is_some());

@@ -1,5 +1,4 @@
-//! Replicas that look after themselves: hooks at their start and end, checks by the agents, ends that
-//! are told with their reasons.
+//! Replica lifecycle: start and stop hooks, probes run by the agents, and reported exit reasons.
 
 use crate::support::{Cluster, LATER, SOON, Visitors, wait_for};
 
@@ -22,7 +21,7 @@ const HOOKED: &str = r#"services:
 volumes: { log: }
 "#;
 
-/// A hook after the start that fails, and a step before it.
+/// An app with a failing post-start hook or pre-start step.
 fn failing(which: &str, code: u32) -> String {
     format!(
         "services:
@@ -57,14 +56,14 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
     let left = cluster.docker(&host, &["ps", "-a", "-q", "--filter", "label=muster.step"]);
     assert_eq!(left, "", "steps that passed are removed");
 
-    // Another agent takes over and greets nobody again.
+    // A restarted agent does not repeat the post-start hooks.
     cluster.control(&["stop", &host, "agent", "KILL"]);
     cluster.start_agent(&host);
     cluster.await_alive("h1", 2);
     cluster.await_settled(&host, "hooks");
     assert_eq!(lines(), first);
 
-    // What ends by itself is not said farewell to; each start is greeted.
+    // A container that exits on its own gets no pre-stop hook, but every start runs the post-start hook.
     let id = cluster.containers(&host, "app").remove(0);
     cluster.docker(&host, &["kill", &id]);
     wait_for("it is greeted again", SOON, || lines().len() >= 6);
@@ -94,7 +93,7 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
     });
 }
 
-/// A page that says how it is: `/ready` and `/live` answer as files beside it say.
+/// A server whose `/ready` and `/live` responses are controlled by files.
 const ASKED: &str = r#"services:
   page:
     image: busybox:1
@@ -147,7 +146,7 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
         ["page-1", "page-2"].iter().all(|name| pages.iter().any(|page| page == name))
     });
 
-    // Not ready: out of the addresses, and not started again.
+    // Not ready: removed from the endpoints, but not restarted.
     cluster.docker(&host, &["exec", &name, "rm", "/www/ready"]);
     let took = wait_for("it is not ready", SOON, || !is_ready(1));
     wait_for("nobody is sent there", SOON, || pages().iter().all(|page| page == "page-2"));
@@ -160,14 +159,14 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
     cluster.docker(&host, &["exec", &name, "sh", "-c", "echo ok > /www/ready"]);
     wait_for("it is ready again", SOON, || is_ready(1));
 
-    // Not alive: started again, and its files are made anew.
+    // Not live: restarted, which recreates its files.
     cluster.docker(&host, &["exec", &name, "rm", "/www/live"]);
     let again = wait_for("it is started again", SOON, || {
         replica(1).is_some_and(|one| one.ready && one.restarts == 1)
     });
     println!("not ready after {took:?}, started again and ready after {again:?}");
 
-    // A check that hangs is given up, and what it left running is killed.
+    // A hung check times out, and its leftover processes are killed.
     let detail = cluster.ps("h2", "asked").expect("it runs");
     let hanging = detail.replicas.iter().find(|one| one.replica.service.as_str() == "hanging");
     let hanging = hanging.expect("it runs");
@@ -179,7 +178,7 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
     let asked = top.lines().filter(|line| line.contains("sleep 300")).count();
     assert!(asked <= 1 + usize::from(top.contains("sleep 3600")), "{asked} are left:\n{top}");
 
-    // One that forks without end is a matter of its container's limits, and never ready.
+    // A check that is a fork bomb is contained by the container's limits, and never passes.
     let bomb = || {
         let detail = cluster.ps("h2", "asked").expect("it runs");
         let mut all = detail.replicas.into_iter();
@@ -194,7 +193,7 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
     println!("`{}` answered in {:?}", bomb.reason.unwrap_or_default(), asked.elapsed());
     assert!(!bomb.ready && bomb.restarts == 0);
 
-    // Another agent believes what was so: no visitor is turned away.
+    // A restarted agent assumes the previous state, so no request fails.
     let before = replica(2).expect("it runs");
     cluster.control(&["stop", &host, "agent", "KILL"]);
     cluster.start_agent(&host);
@@ -203,8 +202,7 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
     assert_eq!(replica(2).expect("it runs").restarts, before.restarts);
 }
 
-/// Listens seconds after its start, and on one of its two ports only. Nothing but these ports says when it is
-/// ready.
+/// Starts listening after a few seconds, on only one of its two ports. The ports are its only readiness signal.
 fn slow(version: u32) -> String {
     format!(
         "services:
@@ -241,7 +239,7 @@ fn an_update_without_a_health_check_waits_until_the_program_listens() {
     assert!(visits.served > 50, "{visits:?}");
 }
 
-/// One that fails, one that takes more memory than it may, and one that is well.
+/// One service crashes, one exceeds its memory limit, and one is healthy.
 const ENDING: &str = r#"services:
   crash:
     image: busybox:1
@@ -289,7 +287,7 @@ fn row_05_28_29_containers_that_end_start_again_and_ps_says_why() {
     println!("row 5: it runs again {took:?} after its end was seen; {served} of 20 pages served");
     assert_eq!(served, 20);
 
-    // Rows 28 and 29: they are tried ever more seldom, and `ps` says what happens.
+    // Rows 28 and 29: they restart with backoff, and `ps` shows why.
     let words = |service: &str| {
         let detail = cluster.ps("h2", "ending").expect("it runs");
         let mut all = detail.replicas.into_iter();
@@ -314,11 +312,11 @@ fn row_05_28_29_containers_that_end_start_again_and_ps_says_why() {
     let n = restarts("crash");
     assert!(n < 40, "tried ever more seldom: {n}");
     println!("rows 28, 29: {}; {}", words("crash"), words("hungry"));
-    // Its host is not blamed: what is well stays where it is.
+    // The host is not blamed, so healthy replicas stay on it.
     assert_eq!(cluster.spread(&TWO, "well").values().sum::<usize>(), 2);
 }
 
-/// `app` follows `db`, and writes when it ends; so does `db`.
+/// `app` follows `db`. Both write a line when they exit.
 fn chain(version: u32) -> String {
     let server = |name: &str| {
         format!(

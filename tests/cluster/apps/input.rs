@@ -116,13 +116,13 @@ fn tokens_are_good_once_and_for_their_own_cluster() {
     cluster.await_alive("h1", 2);
     refused(&cluster.muster("h3", &["join", &token]), &["token"]);
 
-    // The right form, and the wrong secret.
+    // A well-formed token with the wrong secret.
     let mut forged = cluster.token();
     let last = forged.pop().expect("a token is not empty");
     forged.push(if last == 'a' { 'b' } else { 'a' });
     refused(&cluster.muster("h3", &["join", &forged]), &["token"]);
 
-    // Whoever issued it does not answer.
+    // The token's issuer is unreachable.
     let token = cluster.token();
     cluster.control(&["cut", "h3"]);
     let cut = cluster.muster("h3", &["join", &token]);
@@ -176,7 +176,7 @@ fn a_port_that_a_program_of_one_host_has_is_found_when_it_is_planned() {
         refused(&cluster.muster_in("h1", &folder, &[command]), &["9000/tcp", "`h2`", "python3"]);
     }
     assert!(cluster.ps("h1", "port").is_none(), "nothing was stored");
-    // An address of the other host is somewhere; one of nobody is not.
+    // The other host's address is accepted, but an address that no host has is not.
     let folder = cluster.compose("port", &file("'192.0.2.7:9002:80'"));
     for command in ["plan", "up"] {
         refused(&cluster.muster_in("h1", &folder, &[command]), &["9002/tcp", "`192.0.2.7`"]);
@@ -184,7 +184,7 @@ fn a_port_that_a_program_of_one_host_has_is_found_when_it_is_planned() {
     let there = format!("'{}:9002:80'", cluster.address("h2"));
     let folder = cluster.compose("port", &file(&there));
     assert_eq!(cluster.muster_in("h1", &folder, &["plan"]).code, 2, "{there}");
-    // A port that leads elsewhere from now on is ours already.
+    // Changing a port's target is no conflict, since we already hold the port.
     let folder = cluster.compose("port", &file("'9001:80'"));
     cluster.muster_in("h1", &folder, &["up"]).success();
     let folder = cluster.compose("port", &file("'9001:81'"));

@@ -1,5 +1,5 @@
-//! Jobs on three hosts: one-shots, by hand, by the clock while the host that decides dies, single
-//! containers, a training that runs together or not at all, and a job that forks for ever.
+//! Jobs on three hosts: one-shots, manual runs, scheduled runs while the coordinator dies, one-off containers, a
+//! gang-scheduled training job, and a fork bomb.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use muster::model::{Phase, RunState};
 use crate::support::{Cluster, LATER, SOON, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
-/// Seconds from one time of `tick` to the next.
+/// Schedule interval of `tick`, in seconds.
 const EVERY: u64 = 5;
 
 /// A server, a one-shot on all hosts, and jobs.
@@ -46,7 +46,7 @@ jobs:
     triggers: { manual: true }
 "#;
 
-/// Three processes that meet at the first of them, and end when all have come.
+/// Three processes that rendezvous at the first one, and exit once all have connected.
 const TRAIN: &str = r#"services:
   train:
     image: python:3.11-slim
@@ -83,7 +83,7 @@ fn job(cluster: &Cluster, host: &str, name: &str) -> JobView {
     all.into_iter().find(|job| job.name.as_str() == name).expect("it is in the file")
 }
 
-/// Containers of a name on all hosts, ended ones too, by Docker.
+/// Asks Docker for the containers with this name on all hosts, including exited ones.
 fn made(cluster: &Cluster, name: &str) -> BTreeMap<String, usize> {
     let filter = format!("label=muster.service={name}");
     let count = |host: &&str| {
@@ -121,7 +121,7 @@ fn one_shots_end_and_are_not_run_again(cluster: &Cluster, folder: &Path) {
     };
     assert_eq!(phases("once"), [Some(Phase::Completed); 3]);
     assert_eq!(once(), 3);
-    // One that fails is tried as often as it may be, and `up` says how it ended.
+    // A failing one-shot is retried up to its limit, and `up` reports how it exited.
     let failing = cluster.muster_in("h1", folder, &["--profile", "failing", "up"]);
     assert_eq!(failing.code, 1, "{failing:?}");
     assert!(failing.stderr.contains("exited with code 4"), "{failing:?}");
@@ -175,7 +175,7 @@ fn a_job_that_forks_for_ever_ends(cluster: &Cluster) {
     cluster.await_alive("h1", 3);
 }
 
-/// Every time that was due, and its runs.
+/// Records the runs of each scheduled time.
 fn note(dues: &mut BTreeMap<u64, RunView>, job: JobView) {
     for run in job.runs {
         let Some(due) = run.due else { continue };
@@ -189,7 +189,7 @@ fn every_time_has_one_run_while_homes_die(cluster: &Cluster) {
     let mut dues = BTreeMap::new();
     let n_begun = || job(cluster, "h1", "tick").runs.first().map_or(0, |run| run.run);
     wait_for("it ticks", LATER, || n_begun() > 1);
-    // `h1` is asked throughout; one of the others, or both, have decided at some time.
+    // All queries go to `h1`. At least one of the other hosts is the coordinator at some point.
     for host in ["h2", "h3"] {
         cluster.control(&["kill", host]);
         let before = n_begun();

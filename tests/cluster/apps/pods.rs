@@ -1,4 +1,4 @@
-//! Services whose containers join the network of another one's (`network_mode: service:x`).
+//! Services that join another service's network namespace (`network_mode: service:x`).
 
 use crate::support::{Cluster, LATER, SOON, Visitors, wait_for};
 
@@ -31,7 +31,7 @@ fn pods(text: &str) -> String {
     )
 }
 
-/// Whether each `page` is beside a `gate` and has its network.
+/// Returns true if each `page` shares a host and a network with a `gate`.
 fn all_are_together(cluster: &Cluster) -> bool {
     let (gates, pages) = (cluster.spread(&HOSTS, "gate"), cluster.spread(&HOSTS, "page"));
     gates == pages && gates.values().sum::<usize>() == 2
@@ -56,7 +56,7 @@ fn services_that_share_a_network_are_on_one_host_and_stay_together() {
 
     a_gate_that_is_killed_takes_its_page_along(&cluster);
 
-    // Who asks meets the old copies or the new ones, never none.
+    // Clients always reach either the old or the new replicas.
     let visitors = Visitors::come(&cluster, &HOSTS, PORT);
     std::fs::write(folder.join("compose.yaml"), pods("two")).expect("the folder is ours");
     cluster.muster_in("h1", &folder, &["up"]).success();
@@ -78,7 +78,7 @@ fn services_that_share_a_network_are_on_one_host_and_stay_together() {
     wait_for("they serve", SOON, || is_served(&cluster, &left, "two"));
 }
 
-/// A container that was started again has a new network: what joined the old one must follow.
+/// A restarted container has a new network namespace, so those that joined the old one must follow.
 fn a_gate_that_is_killed_takes_its_page_along(cluster: &Cluster) {
     let spread = cluster.spread(&HOSTS, "gate");
     let host =

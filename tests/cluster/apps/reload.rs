@@ -20,7 +20,7 @@ const FILE: &str = "services:
 secrets: { key: { external: true, name: reload_key } }
 configs: { program: { file: ./program.py }, site: { file: ./site } }
 ";
-/// Reads its files at its start and when it is told to, and serves what it read.
+/// Reads its files at startup and on a signal, and serves their content.
 const PROGRAM: &str = r#"import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -100,7 +100,7 @@ fn changed_secrets_and_configs_reach_a_program_that_reads_them_again() {
     run(&cluster, &folder, "MUSTER rollback -p reload");
     expect_page(&cluster, &before, "second here");
 
-    // What was noted of the containers is lost with the memory of the host.
+    // A power cut loses the host's in-memory state about its containers.
     cluster.control(&["kill", "h2"]);
     cluster.control(&["boot", "h2"]);
     cluster.start_agent("h2");

@@ -1,5 +1,5 @@
-//! Services whose number of replicas follows what is measured, on three hosts: lengths of queues that pages
-//! and a command tell, and the CPU of real containers.
+//! Autoscaling on three hosts, driven by queue lengths from HTTP endpoints and a command, and by the CPU usage of real
+//! containers.
 
 use std::time::{Duration, Instant};
 
@@ -8,10 +8,10 @@ use muster::api::AutoscaleView;
 use crate::support::{Cluster, LATER, SOON, holds_for, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
-/// Time between two decisions in the files.
+/// Decision interval set in the Compose files.
 const PERIOD: Duration = Duration::from_secs(3);
 
-/// A queue on the third host that tells its length in three ways, and who works it off.
+/// A queue on the third host that reports its length in three ways, and its workers.
 const QUEUES: &str = r#"services:
   queue:
     image: python:3.11-slim
@@ -59,7 +59,7 @@ fn running(cluster: &Cluster, service: &str) -> usize {
     cluster.spread(&HOSTS, service).values().sum()
 }
 
-/// Writes what the queue tells.
+/// Sets what the queue reports.
 fn queue(cluster: &Cluster, script: &str) {
     let containers = cluster.containers("h3", "queue");
     let [container] = containers.as_slice() else { panic!("the queue runs as {containers:?}") };
@@ -110,7 +110,7 @@ fn replicas_follow_a_queue_and_stay_when_nobody_knows_its_length() {
     assert!(events.contains(words), "{events}");
 
     vanishes(&cluster);
-    // Nothing was known for longer than the window, which begins when it is known.
+    // Metrics were missing for longer than the window, which restarts when they return.
     set_length(&cluster, 12);
     for service in WORKERS {
         wait_for(&format!("two of `{service}` are left"), LATER, || {
@@ -128,7 +128,7 @@ fn replicas_follow_a_queue_and_stay_when_nobody_knows_its_length() {
     );
 }
 
-/// Pages that are gone, no numbers, or absurd, and a command that fails.
+/// Covers missing pages, non-numeric or absurd values, and a failing command.
 fn vanishes(cluster: &Cluster) {
     queue(
         cluster,
@@ -159,7 +159,7 @@ fn asked_for_by_hand(cluster: &Cluster) {
     wait_for("the rules go on", LATER, || running(cluster, "by-json") == 2);
 }
 
-/// Each replica may take a fifth of a CPU, and should take a tenth.
+/// Each replica has a limit of 0.2 CPUs and a target of 0.1.
 const BUSY: &str = r#"services:
   busy:
     image: busybox:1
@@ -184,7 +184,7 @@ fn replicas_follow_the_cpu_that_is_taken() {
     let compute = "touch /busy; while [ -e /busy ]; do :; done";
     cluster.docker(&host, &["exec", "-d", &container, "sh", "-c", compute]);
     let began = Instant::now();
-    // One takes all it may, so that the mean of two is what it should be.
+    // One replica runs at its limit, so the mean of two matches the target.
     wait_for("there is a second one", LATER, || running(&cluster, "busy") == 2);
     println!("a second replica ran {:?} after the first began to compute", began.elapsed());
     let shown = cluster.muster("h2", &["autoscale", "-p", "busy"]).success();
@@ -202,7 +202,7 @@ fn replicas_follow_the_cpu_that_is_taken() {
     cluster.await_settled("h3", "busy");
 }
 
-/// Each may take much more than it does.
+/// Replicas whose limits are far above their usage.
 const SIZED: &str = r#"services:
   sized:
     image: busybox:1
@@ -219,7 +219,7 @@ const SIZED: &str = r#"services:
         window: 10s
 "#;
 
-/// Where each container is, with its id, its start, and its limits of CPU, memory, and both with swap.
+/// Returns each container's host, id, start time, and limits for CPU, memory and memory plus swap.
 fn held(cluster: &Cluster) -> Vec<[String; 5]> {
     let format = "{{.Id}} {{.State.StartedAt}} {{.HostConfig.NanoCpus}} {{.HostConfig.Memory}} {{.HostConfig.MemorySwap}}";
     let inspect = |host: &str| {
@@ -238,12 +238,12 @@ fn held(cluster: &Cluster) -> Vec<[String; 5]> {
     all
 }
 
-/// Ids and starts.
+/// Returns the ids and start times.
 fn starts(held: &[[String; 5]]) -> Vec<(String, String)> {
     held.iter().map(|[id, started, ..]| (id.clone(), started.clone())).collect()
 }
 
-/// Whether both containers are held to so many thousandths of a CPU and MiB.
+/// Returns true if both containers have these limits, in millicores and MiB.
 fn all_have(held: &[[String; 5]], millis: u64, mib: u64) -> bool {
     let (nanos, bytes) = ((millis * 1_000_000).to_string(), (mib << 20).to_string());
     held.len() == 2 && held.iter().all(|[_, _, cpu, memory, _]| *cpu == nanos && *memory == bytes)
@@ -254,7 +254,7 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("sized", SIZED);
-    // Not until they have proved themselves: that takes half of the window.
+    // Do not wait until they have proven stable, which takes half of the window.
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
     let began = Instant::now();
     let mut first = Vec::new();
@@ -281,7 +281,7 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
     let reserved: u64 = nodes.iter().map(|node| node.reserved.memory).sum();
     assert_eq!(reserved, 32 << 20, "what is given counts");
 
-    // One that is killed is started with what it was given.
+    // A killed container restarts with its assigned limits.
     let spread = cluster.spread(&HOSTS, "sized");
     let host = spread.keys().next().expect("it runs somewhere").clone();
     let container = cluster.containers(&host, "sized")[0].clone();
@@ -294,7 +294,7 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
     let now = held(&cluster);
     assert!(all_have(&now, 50, 16), "{now:?}");
 
-    // It takes all it may, so that both are given more.
+    // One replica hits its limit, so the limits of both are raised.
     let compute = "touch /busy; while [ -e /busy ]; do :; done";
     cluster.docker(&host, &["exec", "-d", &container, "sh", "-c", compute]);
     wait_for("they have more", LATER, || {
@@ -305,7 +305,7 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
     assert_eq!(starts(&held(&cluster)), starts(&now), "nobody is started again");
     cluster.docker(&host, &["exec", &container, "rm", "/busy"]);
 
-    // The file takes it back.
+    // Removing the rules from the file restores the original limits.
     let text = SIZED.split("    x-autoscale").next().expect("it has some");
     let folder = cluster.compose("sized", text);
     cluster.muster_in("h2", &folder, &["up"]).success();

@@ -46,7 +46,7 @@ fn row_55_a_secret_is_back_after_a_power_cut_and_on_no_disk() {
     let inspected = cluster.docker("h1", &["inspect", &before[0]]);
     assert!(inspected.contains("/pages/index.html"), "{inspected}");
     assert_eq!(hits(&inspected, &secret), 0, "{inspected}");
-    // Configs are no secrets: they show that the search finds what is there.
+    // Configs are not secret, so they serve as a positive control for the search.
     assert_ne!(files_with(&cluster, "/var/lib/docker", &known), "");
     for disk in ["/var/lib/docker", "/var/lib/muster", "/etc"] {
         assert_eq!(files_with(&cluster, disk, &secret), "", "{disk}");
@@ -72,7 +72,7 @@ fn files_with(cluster: &Cluster, folder: &str, text: &str) -> String {
     let [plain, base64] = forms(text);
     let search = ["grep", "-raFl", "-e", &plain, "-e", &base64, folder];
     let ended = cluster.exec("h1", &search);
-    // 1: nothing found. 2: as well, and a file that went away meanwhile.
+    // Exit code 1: no match. 2: no match, and a file vanished during the search.
     assert!(ended.code <= 2, "{ended:?}");
     ended.stdout
 }

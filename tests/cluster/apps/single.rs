@@ -1,4 +1,4 @@
-//! One host and no agent yet: what a new user meets first.
+//! The first-run experience: one host and no agent yet.
 
 use std::path::Path;
 

@@ -1,5 +1,4 @@
-//! Changing what runs: an update that visitors do not notice, more and fewer replicas, an `up` that
-//! was interrupted.
+//! Changing a running app: zero-downtime updates, scaling up and down, and an interrupted `up`.
 
 use std::path::Path;
 
@@ -10,7 +9,7 @@ use crate::support::{Cluster, LATER, MUSTER, SOON, Visitors, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
-/// A page that says `version`, from a server that ends what it has begun.
+/// A page that shows `version`, from a server that finishes in-flight requests.
 pub(crate) fn pages(version: u32) -> String {
     let server = include_str!("../support/pages.py");
     let server = server.lines().map(|line| format!("      {line}\n")).collect::<String>();
@@ -89,7 +88,7 @@ fn row_31_a_version_that_is_never_healthy_is_rolled_back_and_fails_no_request() 
     let before: Vec<String> = all_containers(&cluster);
     let visitors = Visitors::come(&cluster, &HOSTS, 8081);
     std::fs::write(folder.join("compose.yaml"), ill_pages(2)).expect("the folder is ours");
-    // Of the image, h2 has not heard yet.
+    // h2 does not know about the image yet.
     let ended = cluster.muster_in("h2", &folder, &["up"]);
     assert_eq!(ended.code, 1, "yours to mend: {ended:?}");
     let words = "service `page` was rolled back to revision 1: replica `page/1` is not healthy";
@@ -112,7 +111,7 @@ fn row_31_a_version_that_is_never_healthy_is_rolled_back_and_fails_no_request() 
     let untouched = before.iter().filter(|id| after.contains(id)).count();
     assert_eq!((untouched, after.len()), (2, 3), "two were never replaced");
 
-    // By hand, the whole way: a good version, and back.
+    // Now manually: deploy a good version, then roll back.
     std::fs::write(folder.join("compose.yaml"), pages(3)).expect("the folder is ours");
     cluster.muster_in("h2", &folder, &["up"]).success();
     wait_for("version 3 is served", SOON, || cluster.page("h3", 8081).as_deref() == Some("3\n"));
@@ -149,12 +148,12 @@ fn row_29_what_ends_a_moment_after_its_first_start_fails_up_with_its_last_words(
         )
     };
     let folder = cluster.compose("short", &text("sleep 1; echo no settings >&2; exit 3"));
-    // Of the image, h2 has not heard yet.
+    // h2 does not know about the image yet.
     let ended = cluster.muster_in("h2", &folder, &["up"]);
     assert_eq!(ended.code, 1, "yours to mend: {ended:?}");
     assert!(ended.stderr.contains("short-1 | no settings"), "{ended:?}");
     assert!(ended.stderr.contains("exited with code 3"), "{ended:?}");
-    // What stays up is watched, and then good.
+    // A version that stays up is monitored, and then counts as stable.
     std::fs::write(folder.join("compose.yaml"), text("sleep 3600")).expect("the folder is ours");
     let ended = cluster.muster_in("h1", &folder, &["up"]);
     assert!(ended.stderr.contains("app `short` is up"), "{ended:?}");
@@ -223,7 +222,7 @@ fn a_drain_fails_no_request_and_leaves_the_host_empty_until_it_is_active() {
     let visitors = Visitors::come(&cluster, &HOSTS, 8081);
     let on_h2 = || cluster.spread(&["h2"], "page").values().sum::<usize>();
     assert!(on_h2() > 0, "three replicas are spread over three hosts");
-    // Asked of another host than the one that is drained.
+    // Run the command on a host other than the drained one.
     let ended = cluster.muster_in("h3", Path::new("/"), &["node", "drain", "h2"]);
     assert_eq!(ended.code, 0, "{ended:?}");
     assert_eq!(on_h2(), 0, "{ended:?}");

@@ -1,4 +1,4 @@
-//! The example `web-redis` on three hosts, the whole way: images, names, addresses, pages.
+//! The `web-redis` example end to end on three hosts: images, names, addresses and pages.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -105,7 +105,7 @@ fn read_page(page: &str) -> (u64, &str) {
     (visit.parse().expect("a number"), name)
 }
 
-/// What a container on `host` finds under a name.
+/// Resolves a name from a container on `host`.
 fn look_up(cluster: &Cluster, host: &str, name: &str) -> BTreeSet<Ipv4Addr> {
     let web = &cluster.containers(host, "web")[0];
     let found = cluster.docker(host, &["exec", web, "getent", "ahostsv4", name]);
@@ -140,7 +140,7 @@ fn addresses_stay(cluster: &Cluster, before: &AppDetail) {
     }
 }
 
-/// `down` takes containers and networks and leaves the volume, which `-v` takes too.
+/// `down` removes containers and networks. It removes the volume only with `-v`.
 fn everything_goes(cluster: &Cluster) {
     let keeper = cluster.host_of("redis");
     cluster.muster_in("h3", &example(APP), &["down"]).success();

@@ -1,5 +1,5 @@
-//! People in front of programs on real hosts: commands in containers of other hosts, over pipes and at a
-//! terminal, runs with an input, the same from a machine that is no host, and what is left when people go.
+//! Interactive sessions on real hosts: exec in remote containers over pipes and terminals, runs with stdin, both from
+//! outside the cluster too, and cleanup after a disconnect.
 
 use std::path::{Path, PathBuf};
 
@@ -82,7 +82,7 @@ fn what_cannot_be_is_said(cluster: &Cluster, host: &str, folder: &Path) {
 
 fn runs_take_input(cluster: &Cluster, host: &str, folder: &Path) {
     for _ in 0..3 {
-        // It writes before anybody can sit down, and what it is asked for has no end of line.
+        // The program writes before a client can attach, and its prompt has no newline.
         let line = "echo typed | MUSTER run --rm page sh -c \
                     'echo first; echo bad >&2; printf asked; read word; echo \" $word\"; cat; exit 4'";
         let run = cluster.shell(host, folder, line);
@@ -94,7 +94,7 @@ fn runs_take_input(cluster: &Cluster, host: &str, folder: &Path) {
     let is_same =
         || std::fs::read(folder.join("in")).ok() == std::fs::read(folder.join("out")).ok();
     assert!(is_same(), "a run gets its input to the end");
-    // One that is over before anybody sits down has its output told nevertheless.
+    // The output is printed even if the run exits before the client attaches.
     let run = cluster.muster_in(host, folder, &["run", "--rm", "page", "echo", "short"]);
     assert_eq!((run.code, run.stdout.as_str()), (0, "short\n"), "{run:?}");
     let line = "echo unread | MUSTER run --rm --interactive=false page sh -c 'cat; echo none'";
@@ -104,13 +104,13 @@ fn runs_take_input(cluster: &Cluster, host: &str, folder: &Path) {
     });
 }
 
-/// Containers of a name, ended ones too, by Docker.
+/// Asks Docker for the containers with this name, including exited ones.
 fn made(cluster: &Cluster, host: &str, name: &str) -> String {
     let filter = format!("label=muster.service={name}");
     cluster.docker(host, &["ps", "--all", "--quiet", "--filter", &filter])
 }
 
-/// A terminal of a host, in which a line is run.
+/// A terminal that runs a command line on a host.
 struct Terminal<'c> {
     cluster: &'c Cluster,
     host: String,
@@ -174,7 +174,7 @@ fn a_terminal_has_its_sizes(cluster: &Cluster, host: &str, folder: &Path) {
             terminal.types("stty size\\n");
             cluster.output_of(host, name).contains("43 132")
         });
-        // Interrupts what runs there, not what is here.
+        // Ctrl-C interrupts the remote process, not the local one.
         terminal.types("sh -c \"echo on-$((1+1)); sleep 1000\"\\n");
         terminal.shows("on-2");
         terminal.types("\\003");
@@ -192,20 +192,20 @@ fn runs_there(cluster: &Cluster, host: &str, words: &str) -> bool {
 }
 
 fn who_goes_leaves_nothing(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
-    // By pipes, with an input that stays open.
+    // Over pipes, with stdin held open.
     let line = format!("mkfifo held; exec 3<>held; exec {MUSTER} exec page cat /dev/stdin <&3");
     cluster.spawn_in(here, "pipes", folder, &["sh", "-c", &line]);
     wait_for("it runs there", SOON, || runs_there(cluster, there, "cat /dev/stdin"));
     cluster.control(&["stop", here, "pipes", "KILL"]);
     wait_for("its input was closed", SOON, || !runs_there(cluster, there, "cat /dev/stdin"));
-    // At a terminal, whose program waits for nothing.
+    // In a terminal, with a program that does not wait for input.
     let line = "exec MUSTER exec page sleep 7777";
     let terminal = Terminal::open(cluster, here, ("hung", line), folder);
     wait_for("it runs there", SOON, || runs_there(cluster, there, "sleep 7777"));
     cluster.exec(here, &["kill", "-KILL", &terminal.file("pid")]).success();
     wait_for("it was hung up", SOON, || !runs_there(cluster, there, "sleep 7777"));
     terminal.shows("code 137");
-    // One that reads nothing and is given more than all pipes hold.
+    // A program that reads nothing, with more input than the pipes can buffer.
     let line = format!("exec {MUSTER} exec -T page sleep 8888 </dev/zero");
     cluster.spawn_in(here, "flood", folder, &["sh", "-c", &line]);
     wait_for("it runs there", SOON, || runs_there(cluster, there, "sleep 8888"));
@@ -214,7 +214,7 @@ fn who_goes_leaves_nothing(cluster: &Cluster, here: &str, there: &str, folder: &
     assert_eq!(answers.success(), "well");
 }
 
-/// Agents notice within seconds also those that neither read nor write.
+/// Agents notice disconnects within seconds, even in sessions that neither read nor write.
 fn nobody_is_left(cluster: &Cluster) {
     let consoles = |host: &str| {
         let line =

@@ -1,5 +1,5 @@
-//! Files in and out of containers of real hosts: from the host where they are and from the other one, from
-//! a machine that is no host, as tar streams, many bytes, and what is said when it cannot be.
+//! `muster cp` on real hosts: from the container's host, another host and outside the cluster, with tar streams, large
+//! files and error messages.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
@@ -30,7 +30,7 @@ volumes:
   data:
 ";
 
-/// Bytes of a large file.
+/// Size of the large file in bytes.
 const MUCH: usize = 64 << 20;
 
 #[test]
@@ -64,7 +64,7 @@ fn bytes(length: usize) -> Vec<u8> {
     (0..length).map(|at| (at ^ (at >> 11) ^ (at >> 19)) as u8).collect()
 }
 
-/// `tree` with files, links and permissions, and `much`.
+/// Creates `tree`, with files, links and permissions, and the large file `much`.
 fn make(folder: &Path) {
     let tree = folder.join("tree");
     let mode = |path: &Path, mode| {
@@ -86,7 +86,7 @@ fn make(folder: &Path) {
     std::fs::write(folder.join("much"), bytes(MUCH)).expect("the folder is ours");
 }
 
-/// All below a folder: kind, permissions, target or content in short.
+/// Lists a folder recursively: type, permissions, and link target or content summary.
 fn shown(folder: &Path) -> Vec<String> {
     let (mut shown, mut waiting) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(path) = waiting.pop() {
@@ -126,7 +126,7 @@ fn a_folder_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n:
     let back = format!("back-{n}");
     copy(&to, &back).success();
     assert_eq!(shown(&folder.join(&back)), shown(&folder.join("tree")));
-    // Into what is there, under its name, and its content alone; a volume as well.
+    // Copy the folder into an existing one, then only its contents into a volume.
     copy("tree", &to).success();
     copy("tree/.", "page:/data").success();
     let script = format!("ls /srv/new-{n}/tree/deep && ls -A /data");
@@ -134,7 +134,7 @@ fn a_folder_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n:
     assert!(seen.starts_with("empty\nlost\nsame\ntwo\ndeep\nlink\nn"), "{seen}");
     copy("page:/data/.", &back).success();
     assert_eq!(shown(&folder.join(&back)).len(), shown(&folder.join("tree")).len());
-    // Owners, both ways.
+    // Ownership, in both directions.
     std::fs::write(folder.join("owned"), "x").expect("the folder is ours");
     std::os::unix::fs::chown(folder.join("owned"), Some(12), Some(34)).expect("this is root");
     cluster.muster_in(host, folder, &["cp", "-a", "owned", "page:/tmp/owned"]).success();

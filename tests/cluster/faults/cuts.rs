@@ -1,4 +1,4 @@
-//! Hosts and engines that are away for a moment. What runs through it is left alone.
+//! Brief outages of hosts and engines. Containers that keep running are left alone.
 
 use crate::support::{Cluster, HOSTS, LATER, started, wait_for};
 

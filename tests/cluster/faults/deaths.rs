@@ -1,12 +1,11 @@
-//! Hosts and agents that die. What runs elsewhere goes on, what was lost comes back, nothing runs
-//! twice in the end.
+//! Host and agent failures. Other replicas keep running, lost ones are replaced, and no duplicates remain.
 
 use crate::support::{
     Cluster, HOSTS, LATER, PAGE, PORT, SOON, Visitors, each_replica_runs_once, started, wait_for,
 };
 
-/// Of requests made in the second or two before a dead host is noticed, those that were under way
-/// to it or were sent to it fail; more than this share of all means that it was not left out.
+/// Requests to a dead host fail for the second or two until it is detected, including those in flight. A higher overall
+/// failure ratio means that the host was never excluded.
 const FAILED_SHARE_MAX: f64 = 0.2;
 
 #[test]
@@ -94,7 +93,7 @@ fn the_last_of_three_hosts_still_takes_up() {
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
     cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
-    // The first host goes first: the one that made the cluster is not special.
+    // Kill h1 first, to show that the founding host is not special.
     cluster.control(&["kill", "h1"]);
     cluster.await_alive("h3", 2);
     cluster.control(&["kill", "h2"]);
@@ -139,7 +138,7 @@ fn row_01_a_killed_agent_restarts_no_container() {
     let detail = cluster.ps("h2", "page").expect("the app runs");
     assert!(detail.replicas.iter().all(|replica| replica.restarts == 0), "{detail:?}");
 
-    // Half the replicas are behind a tunnel, which ends with the agent; those here serve on.
+    // Half the replicas are behind a tunnel, which dies with the agent. The local ones keep serving.
     cluster.control(&["stop", "h1", "agent", "KILL"]);
     wait_for("twenty pages in a row", SOON, || (0..20).all(|_| cluster.page("h1", PORT).is_some()));
 }

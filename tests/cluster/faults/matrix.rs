@@ -21,7 +21,7 @@ fn page() -> Cluster {
     cluster
 }
 
-/// Asks for so many replicas from a host.
+/// Deploys `replicas` replicas from a host.
 #[track_caller]
 fn up(cluster: &Cluster, host: &str, replicas: usize) {
     let text = PAGE.replace("replicas: 6", &format!("replicas: {replicas}"));
@@ -39,14 +39,14 @@ fn ids(cluster: &Cluster) -> Vec<Vec<String>> {
     HOSTS.iter().map(ids).collect()
 }
 
-/// Looks for so long that nothing changes: the time is that of the fault, not a wait for something.
+/// Asserts that nothing changes for `time`, which is the fault's duration and not a timeout.
 #[track_caller]
 fn nothing_changes_for(time: Duration, cluster: &Cluster, what: &str) {
     let before = ids(cluster);
     holds_for(time, || assert_eq!(ids(cluster), before, "during {what}"));
 }
 
-/// As many replicas as are wanted run, and no more, wherever.
+/// Waits until exactly the desired number of replicas run, on any hosts.
 #[track_caller]
 fn converges(cluster: &Cluster, replicas: usize) {
     wait_for(&format!("{replicas} replicas run"), LATER, || {
@@ -57,7 +57,7 @@ fn converges(cluster: &Cluster, replicas: usize) {
     }
 }
 
-/// Stops the agent of a host for so many seconds, and not for as long as commands take besides.
+/// Pauses a host's agent for `seconds`, without adding the overhead of the commands.
 fn pause(cluster: &Cluster, host: &str, seconds: u64) {
     let pid = cluster.control(&["pid", host, "agent"]);
     let script = r#"kill -STOP "$0" && sleep "$1"; kill -CONT "$0""#;
@@ -68,7 +68,7 @@ fn pause(cluster: &Cluster, host: &str, seconds: u64) {
 #[test]
 fn row_02_a_stopped_agent_keeps_its_replicas_for_a_while() {
     let cluster = page();
-    // The simulator, where time is exact, shows it for 8 s; here a busy machine adds to each.
+    // The simulator covers 8 s with exact timing. Here, a busy machine lengthens each pause.
     for seconds in [3, 6] {
         let before = ids(&cluster);
         pause(&cluster, "h2", seconds);
@@ -108,7 +108,7 @@ fn row_04_an_engine_that_hangs_holds_up_nobody() {
         let nodes = cluster.nodes("h2");
         nodes.iter().any(|node| node.name == "h2" && node.engine_version.is_empty())
     });
-    // Its agent answers, is alive to the others, and takes changes.
+    // Its agent still responds, counts as alive, and accepts changes.
     cluster.await_alive("h1", 3);
     up(&cluster, "h2", 8);
     wait_for("the others run what is new", LATER, || {
@@ -130,7 +130,7 @@ fn row_05_a_killed_container_comes_back() {
     assert_eq!(restarts.iter().map(|replica| replica.restarts).sum::<u32>(), 1, "{restarts:?}");
     let visits = visitors.leave();
     println!("a container was killed: {visits:?}");
-    // The one that it was answering. Connections that it refused went to another replica.
+    // Only the in-flight request may fail. Refused connections went to another replica.
     assert!(visits.failed() <= 1, "{visits:?}");
 }
 
@@ -219,8 +219,8 @@ fn row_20_a_full_disk_refuses_changes_and_serves() {
     let before = cluster.containers("h1", "page");
     let fill = ["sh", "-c", "yes | dd of=/var/lib/muster/ballast bs=64k status=none; sync"];
     cluster.exec("h1", &fill);
-    // The room that is reserved holds small changes for a while; then they are refused. This app
-    // runs nothing: what is looked at is the page.
+    // The reserved space absorbs small changes for a while, and then they are rejected. This app runs no containers:
+    // the test observes the page.
     let mut n = 0;
     let refused = loop {
         n += 1;
@@ -244,7 +244,7 @@ fn row_20_a_full_disk_refuses_changes_and_serves() {
     assert!(doctor.stdout.contains(problem), "{}", doctor.stdout);
     assert_eq!(cluster.containers("h1", "page"), before, "what runs goes on");
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
-    // An agent that is started on a full disk starts.
+    // An agent can start on a full disk.
     cluster.control(&["stop", "h1", "agent", "KILL"]);
     cluster.start_agent("h1");
     cluster.await_settled("h1", "page");
@@ -331,7 +331,7 @@ fn row_46_a_command_that_is_killed_leaves_all_or_nothing() {
         let kill = ["timeout", "--foreground", "--preserve-status", "--signal=KILL", seconds];
         let ended = cluster.exec("h2", &[&kill[..], &[MUSTER, "down", "-p", "page"]].concat());
         assert!(matches!(ended.code, 0 | 137), "it finishes or is killed: {ended:?}");
-        // Either it was asked for, and is carried out, or it was not.
+        // The change was either submitted and is fully applied, or never submitted.
         wait_for("all six run, or none", LATER, || {
             let detail = cluster.ps("h1", "page");
             let settled = detail.is_none_or(|detail| detail.settled || detail.replicas.is_empty());

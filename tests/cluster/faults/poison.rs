@@ -1,4 +1,4 @@
-//! State on disk that an agent cannot read: it starts and serves all the same.
+//! An agent starts and serves even if it cannot read some of its state on disk.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ use crate::support::{Cluster, PAGE, PORT, SOON, wait_for};
 /// Tables of the store: Rows and revisions.
 const TABLES: [u8; 2] = [2, 3];
 
-/// Adds entries to the state of a host as a version that we know nothing of would write them.
+/// Adds entries to a host's state as an unknown version would write them.
 fn add_unreadable(cluster: &Cluster, host: &str) {
     let (root, _) = cluster.docker_socket(host);
     let (data, key) = (root.join("var/lib/muster"), root.join("etc/muster/state.key"));

@@ -218,7 +218,7 @@ fn check_internal(cluster: &Cluster) {
     }
 }
 
-/// Whether port 1 of `to`, where nobody listens, refuses `from`: an answer, and not silence.
+/// Returns true if `from` gets a refusal, not a timeout, from the closed port 1 of `to`.
 fn reaches(lab: &Lab, from: &str, to: &str) -> bool {
     let url = format!("http://{}:1/", lab.address(to));
     // 7: refused. 28: no answer in time, which is shorter than the kernel's for an absent neighbour.

@@ -20,7 +20,7 @@ volumes:
   data:
 ";
 
-/// Takes Docker away from a host.
+/// Removes Docker from a host.
 const UNDOCKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/undocker.sh");
 
 /// Machines with systemd and an SSH server, and a person outside who can log in.
@@ -40,7 +40,7 @@ impl Machines {
                 .exec("outside", &["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", &key])
                 .success();
         }
-        // Symbols are half of the program, and would be copied many times.
+        // Symbols make up half of the binary, which is copied many times.
         let mut strip = Command::new("strip");
         let stripped = strip.args(["--strip-all", "-o"]).arg(home.join("muster")).arg(MUSTER);
         assert!(stripped.status().expect("it comes with the compiler").success());
@@ -69,7 +69,7 @@ impl Machines {
         Self { cluster, home }
     }
 
-    /// A command of the person outside; `H1` is the first machine, as for `ssh`.
+    /// Runs a command as the external user. `H1` stands for the first machine's `ssh` destination.
     fn run(&self, line: &str) -> Ended {
         self.cluster.operator(&self.home, &self.with_ssh(line))
     }
@@ -161,7 +161,7 @@ fn a_new_program_reaches_all_hosts_and_a_bad_one_is_taken_back() {
         })
     };
     let [old, _] = sizes();
-    // Different, and as good.
+    // A different binary that works just as well.
     machines.run("cp MUSTER new && echo >>new").success();
     let upgrade = "MUSTER upgrade --identity id --program new";
     assert!(machines.run(upgrade).success().is_empty());

@@ -1,5 +1,5 @@
-//! Hosts that come when replicas have no room, and go when they are empty: the provider of the documentation, and
-//! a shelf of machines that the test switches on.
+//! Hosts are added when replicas do not fit, and removed when empty. Uses the provider from the documentation, and a
+//! pool of machines that the test powers on.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use muster::api::ProviderView;
 
 use crate::support::{Cluster, LATER, MUSTER, SOON, repository_file, wait_for};
 
-/// What the provider uses in place of ssh: it has the test enter the machine, which alone can.
+/// The provider's stand-in for ssh. It delegates to the test, because only the test can enter a machine.
 const REMOTE: &str = r#"#!/bin/sh
 set -eu
 call=$(mktemp "${0%/*}/calls/XXXXXX")
@@ -31,16 +31,16 @@ const WIDE: &str = "services:
       placement: { max_replicas_per_node: 1 }
 ";
 
-/// Machines that are off until somebody enters them.
+/// Machines that stay off until they are first accessed.
 struct Shelf<'c> {
     cluster: &'c Cluster,
     folder: PathBuf,
-    /// Every token that came by.
+    /// All tokens seen so far.
     tokens: Vec<String>,
 }
 
 impl<'c> Shelf<'c> {
-    /// Puts the provider and an empty shelf where every host sees them.
+    /// Installs the provider and an empty machine pool where every host sees them.
     fn new(cluster: &'c Cluster) -> Self {
         let folder = cluster.folder("provider");
         for name in ["calls", "shelf"] {
@@ -63,7 +63,7 @@ impl<'c> Shelf<'c> {
         self.folder.join("shelf").join(machine)
     }
 
-    /// Does what the provider wants done on machines.
+    /// Runs the provider's commands on the machines.
     fn serve(&mut self) {
         let calls = fs::read_dir(self.folder.join("calls")).expect("it is there");
         for request in calls.map(|call| call.expect("it is there").path()) {

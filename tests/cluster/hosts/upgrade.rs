@@ -135,7 +135,7 @@ impl Mixed<'_> {
         self.cluster.start_program(HOSTS[index], &self.programs[index], &[]);
     }
 
-    /// Has this version write its state in plaintext, if the release needs that.
+    /// Makes this version write its state in plaintext, if the release needs that.
     fn prepare_downgrade(&self, index: usize) {
         if self.state == State::Plaintext {
             self.cluster.start_agent_with(HOSTS[index], &["--state-key", "none"]);

@@ -1,4 +1,4 @@
-//! Looking after a cluster: old logs, forwarded logs, alerts and `muster doctor` on real hosts.
+//! Cluster operations on real hosts: retained logs, log forwarding, alerts and `muster doctor`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

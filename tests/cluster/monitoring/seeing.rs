@@ -1,5 +1,5 @@
-//! What is seen of a cluster at work on three hosts: `stats`, `/metrics`, `doctor --network`. The load is
-//! counted, and what is told of it must be that number and no other.
+//! Monitoring a three-host cluster under load: `stats`, `/metrics` and `doctor --network`. The reported counts must
+//! match the generated load exactly.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::support::prometheus::{self, Samples};
 use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
-/// Pages asked for from outside, through each host.
+/// External requests through each host.
 const PAGES: u64 = 40;
 /// Connections to the service's address from a container.
 const CALLS: u64 = 25;
-/// Questions about names from a container.
+/// DNS lookups from a container.
 const NAMES: u64 = 30;
 
 /// A page of a few kilobytes on every host, and a client.
@@ -36,16 +36,16 @@ const FILE: &str = r#"services:
     deploy: { placement: { constraints: ["node.hostname==h1"] } }
 "#;
 
-/// Calls `page` by its name so many times, a connection each.
+/// Requests `page` by name a given number of times, with one connection each.
 const CALL: &str = "import sys, urllib.request
 for n in range(int(sys.argv[1])): urllib.request.urlopen('http://page/').read()";
 
-/// Computes until the test is done with it.
+/// Burns CPU until the test stops it.
 const COMPUTE: &str = "import time
 end = time.time() + 60
 while time.time() < end: pass";
 
-/// Asks for a name so many times.
+/// Resolves a name a given number of times.
 const ASK: &str = "import socket, sys
 for n in range(int(sys.argv[1])): socket.gethostbyname('page.seeing.internal')";
 
@@ -54,7 +54,7 @@ fn stats(cluster: &Cluster, host: &str) -> AppStats {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-/// All that the agent of a host tells, which must be as the format has it.
+/// Returns all metrics of a host's agent, and validates their format.
 fn metrics(cluster: &Cluster, host: &str) -> Samples {
     let command = ["curl", "-fsS", "--unix-socket", "/run/muster.sock", "http://muster/metrics"];
     let text = cluster.exec(host, &command).success() + "\n";
@@ -92,7 +92,7 @@ fn await_count(cluster: &Cluster) {
     }
 }
 
-/// Python in the client's container.
+/// Runs Python in the client's container.
 fn client(cluster: &Cluster, script: &str, argument: u64) {
     let containers = cluster.containers("h1", "client");
     let [container] = containers.as_slice() else { panic!("the client runs as {containers:?}") };
@@ -124,7 +124,7 @@ fn what_is_done_is_what_is_counted() {
 fn load(cluster: &Cluster) {
     for host in HOSTS {
         let url = format!("http://{}:8080/?[1-{PAGES}]", cluster.address(host));
-        // A connection a page, as a client without keep-alive makes them.
+        // One connection per request, like a client without keep-alive.
         let command = ["curl", "-fsS", "-H", "connection: close", "-o", "/dev/null", &url];
         cluster.exec("outside", &command).success();
     }
@@ -156,7 +156,7 @@ fn connections_are_counted(cluster: &Cluster) {
     assert_eq!(by_replica, expected.0 + expected.1);
 }
 
-/// Another number of replicas replaces every rule on every host.
+/// Changing the replica count replaces every rule on every host.
 fn rules_made_anew_forget_nothing(cluster: &Cluster) {
     let ways = || (connections(cluster, "port"), connections(cluster, "address"));
     let before = ways();
@@ -167,7 +167,7 @@ fn rules_made_anew_forget_nothing(cluster: &Cluster) {
         cluster.exec(host, &["nft", "delete", "table", "ip", "muster"]).success();
         wait_for("the rules are back", SOON, || cluster.page(host, 8080).is_some());
     }
-    // A try before the rules were back may have been handed out or not; after them, all are.
+    // Attempts before the rules were restored may or may not have been routed. All later ones are.
     await_count(cluster);
     let again = ways();
     load(cluster);
@@ -188,7 +188,7 @@ fn use_is_measured(cluster: &Cluster) {
         assert!(one.usage.cpu_nanos > 1_000_000 && one.usage.pids > 0, "{one:?}");
         assert!(one.usage.received > 0 && one.usage.sent > 0, "{one:?}");
     }
-    // A process that does nothing but compute is seen to take a CPU, or what there is of one.
+    // A busy loop shows up as one CPU, or as much of one as is available.
     let container = cluster.containers("h1", "client")[0].clone();
     cluster.docker("h1", &["exec", "-d", &container, "python3", "-c", COMPUTE]);
     wait_for("the client is seen to be busy", LATER, || {
@@ -209,7 +209,7 @@ fn names_are_counted(cluster: &Cluster) {
     let before = read();
     client(cluster, ASK, NAMES);
     let after = read();
-    // The C library asks for the address of IPv4 alone, once each.
+    // The C library sends one query per lookup, for IPv4 only.
     assert_eq!(after.1 - before.1, NAMES, "questions: {}", after.0 - before.0);
 }
 
@@ -228,7 +228,7 @@ fn the_agents_tell_of_themselves(cluster: &Cluster) {
         assert_eq!(of("muster_tunnel_up", &[]), 2.0, "{host}");
         assert!(of("muster_tunnel_sent_packets_total", &[]) > 0.0, "{host}");
     }
-    // Over TCP nothing is told where nobody asked for it.
+    // Metrics are not served over TCP unless configured.
     let closed = cluster.exec("h1", &["curl", "-s", "-m", "2", "http://127.0.0.1:7401/metrics"]);
     assert_eq!(closed.code, 7, "{closed:?}");
     cluster.control(&["stop", "h1", "agent", "TERM"]);

@@ -2,7 +2,7 @@
 
 use crate::support::{Cluster, SOON, wait_for};
 
-/// Says who asks, over TCP and UDP. Over TCP it goes on with a line a second.
+/// Replies with the client's address over TCP and UDP. Over TCP, it then sends one line per second.
 const SERVE: &str = "import socket, threading, time
 def serve(c, who):
     try:
@@ -40,7 +40,7 @@ c = socket.create_connection((sys.argv[1], 8081)).makefile()
 for n in range(15): print(c.readline().strip(), flush=True)
 print('ended')";
 
-/// What the program sees of a client on `from` that asks `host`: the same three times, or nothing yet.
+/// Returns the address that the server sees when `from` connects to `host`, once all three replies agree.
 fn seen(cluster: &Cluster, from: &str, host: &str) -> Option<String> {
     let ended = cluster.exec(from, &["python3", "-c", ASK, &cluster.address(host)]);
     let mut answers = ended.stdout.lines();
@@ -60,7 +60,7 @@ fn check_seen(cluster: &Cluster, from: &str, host: &str) {
 fn a_program_sees_the_address_of_its_client_through_every_host() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
-    // A string of JSON is one of YAML.
+    // A JSON string is valid YAML.
     let serve = serde_json::to_string(SERVE).expect("it is text");
     let file = format!(
         "services:\n  who:\n    image: python:3.11-slim\n    init: true\n    \
@@ -73,15 +73,15 @@ fn a_program_sees_the_address_of_its_client_through_every_host() {
     for host in cluster.hosts() {
         check_seen(&cluster, "outside", &host);
     }
-    // Hosts are clients like others, but for the one that runs the program: it cannot take its own
-    // address from elsewhere.
+    // Hosts are ordinary clients, except for the one that runs the server: it cannot accept its own address as a remote
+    // source.
     for from in &others {
         check_seen(&cluster, from, &others[0]);
     }
     let hidden = seen(&cluster, &there, &others[0]).expect("it is answered all the same");
     assert!(hidden.starts_with("10.2"), "{hidden} is no address of the pool");
 
-    // A connection on which the client says nothing outlives the agents at both ends.
+    // A connection with a silent client outlives the agents at both ends.
     let listen = ["python3", "-c", LISTEN, &cluster.address(&others[0])];
     cluster.spawn_in("outside", "listener", &cluster.folder("address"), &listen);
     let lines = || cluster.output_of("outside", "listener").lines().count();

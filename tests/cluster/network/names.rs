@@ -1,6 +1,5 @@
-//! Names as people write them in Compose files, across hosts: `hostname`, `container_name`, containers by
-//! the name that Docker Compose gives them, options of `resolv.conf`, and the resolvers of a host that
-//! change while it runs.
+//! DNS across hosts: `hostname`, `container_name`, Docker Compose's container names, `resolv.conf` options, and host
+//! resolvers that change at runtime.
 
 use std::path::Path;
 
@@ -68,7 +67,7 @@ fn names_of_the_file_and_of_the_world_are_found() {
     let two = name_server(&cluster, "h2", "192.0.2.2");
     let look_up = "import socket, sys; print(socket.gethostbyname(sys.argv[1]))";
     let changes = [
-        // What the lab begins with.
+        // The lab's initial configuration.
         ("start", String::new(), "192.0.2.1"),
         (
             "rename",
@@ -89,7 +88,7 @@ fn names_of_the_file_and_of_the_world_are_found() {
         for client in ["plain", "dotted"] {
             let mut n = 0;
             wait_for(&format!("{client} asks the new resolver after `{change}`"), SOON, || {
-                // Each name once: answers are kept.
+                // Use each name only once, because answers are cached.
                 n += 1;
                 let name = format!("{change}-{n}.example.org");
                 in_client(client, look_up, &name).stdout.trim() == expected

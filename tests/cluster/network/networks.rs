@@ -1,4 +1,4 @@
-//! A service on several networks, as on one Docker host: whom it reaches, as whom, and whom it does not.
+//! A service on several networks has the same reachability and source addresses as on a single Docker host.
 
 use muster::api::AppDetail;
 use muster::model::Phase;
@@ -47,7 +47,7 @@ networks:
   elsewhere:
 "#;
 
-/// Tells each client its own name and the address that the client has for it.
+/// Replies with its own name and the client's address as it sees it.
 const SERVE: &str = "import socket
 l = socket.create_server(('', 80), backlog=100)
 while True:
@@ -61,7 +61,7 @@ for to in sys.argv[1:]:
     with socket.create_connection((to, 80), timeout=20) as c:
         print(to, c.recv(100).decode(), flush=True)";
 
-/// Tries each of the servers named, and prints how that ended.
+/// Connects to each given server and prints the result.
 const TRY: &str = "import socket, sys
 for to in sys.argv[1:]:
     try: print(to, socket.create_connection((to, 80), timeout=5).recv(100) and 'answers')
@@ -78,7 +78,7 @@ fn addresses(detail: &AppDetail, service: &str, network: &str) -> Vec<String> {
 fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
-    // A string of JSON is one of YAML.
+    // A JSON string is valid YAML.
     let text = |program: &str| serde_json::to_string(program).expect("it is text");
     let file = FILE.replace("SERVE", &text(SERVE)).replace("ASK", &text(ASK));
     let folder = cluster.compose("several", &file);

@@ -1,5 +1,5 @@
-//! Packets of containers between hosts: who reaches whom, by which name or address, over both kinds of
-//! overlay; and what is seen of it on the wire.
+//! Container traffic between hosts: reachability by name and address over both overlays, and what is visible on the
+//! wire.
 
 use muster::api::Liveness;
 
@@ -54,8 +54,8 @@ networks:
   front: { external: true, name: reach_front }
 "#;
 
-/// Answers with what it was sent, over TCP and UDP; over TCP 4 MB to `large`, 600 kB to `some`, and to
-/// `slow` a line a second for ten seconds. As a name server it knows one address for all names.
+/// A TCP and UDP echo server. Over TCP, `large` returns 4 MB, `some` 600 kB, and `slow` one line per second for ten
+/// seconds. It is also a DNS server that resolves every name to one address.
 const SERVE: &str = "import socket, threading, time
 def serve(c):
     asked = c.recv(100)
@@ -88,7 +88,7 @@ l = socket.create_server(('', 80), backlog=100)
 while True:
     threading.Thread(target=serve, args=(l.accept()[0],)).start()";
 
-/// Tries ways, given as `tcp` or `udp`, host and port; prints for each whether an answer came.
+/// Probes targets, each given as `tcp` or `udp`, host and port, and prints whether they replied.
 const TRY: &str = "import socket, sys
 def tcp(to):
     with socket.create_connection(to, timeout=4) as c:
@@ -108,7 +108,7 @@ for way in sys.argv[1:]:
     try: print((tcp if kind == 'tcp' else udp)((to, int(port))))
     except OSError: print(False)";
 
-/// Reads from the server what it is asked for.
+/// Downloads the given response from the server.
 const READ: &str = "import socket, sys
 c = socket.create_connection(('server', 80))
 c.sendall(sys.argv[1].encode())
@@ -137,7 +137,7 @@ fn formed(overlay: &str) -> Cluster {
 fn join_and_serve(cluster: &Cluster, overlay: &str) {
     cluster.gather(&["--overlay", overlay]);
     cluster.load_everywhere(&["python:3.11-slim"]);
-    // A string of JSON is one of YAML.
+    // A JSON string is valid YAML.
     let serve = serde_json::to_string(SERVE).expect("it is text");
     let file = FILE.replace("SERVE", &serve);
     let folder = cluster.compose("reach", &file);
@@ -146,7 +146,7 @@ fn join_and_serve(cluster: &Cluster, overlay: &str) {
     cluster.muster_in("h2", &folder, &["up"]).success();
 }
 
-/// Python in the container of a service; what it printed.
+/// Runs Python in a service's container and returns its output.
 #[track_caller]
 pub(crate) fn python(cluster: &Cluster, host: &str, service: &str, arguments: &[&str]) -> String {
     let containers = cluster.containers(host, service);
@@ -166,7 +166,7 @@ fn addresses(cluster: &Cluster) -> (String, String) {
     (service.to_string(), replica.to_string())
 }
 
-/// Every client against every way to the server; what is not as it should be.
+/// Probes every route to the server from every client, and returns the unexpected results.
 fn wrong(cluster: &Cluster) -> Vec<String> {
     let (service, replica) = addresses(cluster);
     let (h1, h2) = (cluster.address("h1"), cluster.address("h2"));
@@ -202,7 +202,7 @@ fn row_54_with_tunnels_everyone_reaches_what_it_may_and_nothing_goes_in_clear() 
     a_killed_agent_breaks_no_connection(&cluster);
 }
 
-/// The resolver asks the server at the address that the file gives it, for the one that wants that.
+/// For a service that configures it, the resolver queries the DNS server at its static address.
 #[track_caller]
 fn a_name_server_of_the_file_is_asked(cluster: &Cluster) {
     let look_up = "import socket, sys
@@ -237,7 +237,7 @@ print(c.recv(100).decode())";
     for (from, to) in [("outside", "fd77::1"), ("outside", "fd77::2"), ("h1", "::1")] {
         wait_for("an answer over IPv6", SOON, || asked(from, to));
     }
-    // It goes with what is published.
+    // It is removed along with the published port.
     cluster.muster("h1", &["down", "-p", "reach"]).success();
     wait_for("silence", SOON, || !asked("outside", "fd77::1"));
 }
@@ -248,7 +248,7 @@ fn with_routes_everyone_reaches_what_it_may_and_nothing_else() {
     assert_eq!(wrong(&cluster), [""; 0]);
 }
 
-/// Drops what is larger than a narrow path takes, and tells nobody (RFC 2923).
+/// Silently drops packets that exceed a small path MTU (RFC 2923).
 const BLACK_HOLE: &str = "table netdev narrow {
   chain arriving {
     type filter hook ingress device eth0 priority 0;
@@ -263,14 +263,14 @@ fn row_18_packets_get_through_a_path_that_swallows_large_ones() {
     load_rules(&cluster, BLACK_HOLE);
     join_and_serve(&cluster, "quic");
     reads_all(&cluster);
-    // A path that gets wider is noticed within a minute or so; one that gets narrower at once.
+    // A larger path MTU is detected within about a minute, a smaller one immediately.
     for host in ["h1", "h2"] {
         cluster.exec(host, &["nft", "delete", "table", "netdev", "narrow"]).success();
         cluster.control(&["stop", host, "agent", "TERM"]);
         cluster.start_agent(host);
     }
     let wide = || {
-        // That of the host that sends much.
+        // The MTU of the host that sends the bulk data.
         let mtu = cluster.exec("h2", &["cat", "/sys/class/net/muster1/mtu"]).success();
         mtu.parse().is_ok_and(|mtu: u32| mtu > 1400)
     };
@@ -286,7 +286,7 @@ fn row_18_packets_get_through_a_path_that_swallows_large_ones() {
     wait_for("a narrow tunnel", LATER, || !wide());
 }
 
-/// Sets the size of frames on the cables of both hosts, at both ends.
+/// Sets the MTU at both ends of both hosts' links.
 fn frames_of(cluster: &Cluster, bytes: &str) {
     for host in ["h1", "h2"] {
         cluster.exec("outside", &["ip", "link", "set", host, "mtu", bytes]).success();
@@ -310,7 +310,7 @@ fn a_way_of_jumbo_frames_is_used_and_may_shrink_to_the_smallest() {
     let list = ["nft", "list", "counter", "netdev", "sizes", "large"];
     let counted = cluster.exec("h1", &list).success();
     assert!(!counted.contains("packets 0 "), "several packets share one: {counted}");
-    // A connection that stands when the way gets narrower goes on.
+    // An open connection survives a drop in the path MTU.
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READ, "slow"]));
         await_connection(&cluster);
@@ -322,7 +322,7 @@ fn a_way_of_jumbo_frames_is_used_and_may_shrink_to_the_smallest() {
     wait_for("small packets", LATER, || mtu() < 1280);
 }
 
-/// Counts packets that no Ethernet frame of the usual size would hold.
+/// Counts packets that exceed a standard Ethernet frame.
 const COUNT_LARGE: &str = "table netdev sizes {
   counter large {}
   chain arriving {
@@ -331,7 +331,7 @@ const COUNT_LARGE: &str = "table netdev sizes {
   }
 }";
 
-/// Lets 256 kbit/s arrive.
+/// Limits incoming traffic to 256 kbit/s.
 const SLOW_LINE: &str = "table netdev slow {
   chain arriving {
     type filter hook ingress device eth0 priority 0;
@@ -352,7 +352,7 @@ fn row_17_a_line_that_is_slow_and_full_kills_nobody_and_holds_up_no_command() {
         .compose("small", "services: { idle: { image: 'python:3.11-slim', command: sleep 9999 } }");
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READ, "some"]));
-        // What was acknowledged on one host is known on the other, whatever else is on the line.
+        // A change acknowledged on one host is known on the other, even on a saturated link.
         cluster.muster_in("h2", &small, &["up"]).success();
         while !reading.is_finished() {
             for host in ["h1", "h2"] {
@@ -365,14 +365,14 @@ fn row_17_a_line_that_is_slow_and_full_kills_nobody_and_holds_up_no_command() {
     });
 }
 
-/// Packets go over the cable as they are. Else it carries many as a large one.
+/// Disables offloading, which would otherwise merge many packets into a large one.
 fn send_singly(cluster: &Cluster) {
     for host in ["h1", "h2"] {
         cluster.exec(host, &["ip", "link", "set", "eth0", "gso_max_segs", "1"]).success();
     }
 }
 
-/// Puts rules for the cable of both hosts in place.
+/// Loads rules for the links of both hosts.
 fn load_rules(cluster: &Cluster, rules: &str) {
     let file = cluster.folder("rules").join("rules.nft");
     std::fs::write(&file, rules).expect("the folder is ours");
@@ -389,8 +389,8 @@ fn reads_all(cluster: &Cluster) {
     assert_eq!(read.len(), 4_000_000 + "ended".len());
 }
 
-/// Counts what leaves a host by its cable: with addresses of the pool, and in all of muster's UDP. Names with an
-/// underscore are no keywords of any nft.
+/// Counts a host's outgoing packets: those with pool addresses, and all of muster's UDP. The underscores avoid keywords
+/// in any nft version.
 const WATCH: &str = "table netdev watch {
   counter in_clear {}
   counter in_tunnels {}
@@ -402,7 +402,7 @@ const WATCH: &str = "table netdev watch {
   }
 }";
 
-/// Packets and bytes that a counter has.
+/// Returns a counter's packets and bytes.
 fn counted(cluster: &Cluster, host: &str, counter: &str) -> (u64, u64) {
     let list = ["nft", "list", "counter", "netdev", "watch", counter];
     let text = cluster.exec(host, &list).success();
@@ -416,7 +416,7 @@ fn counted(cluster: &Cluster, host: &str, counter: &str) -> (u64, u64) {
 fn nothing_goes_in_clear(cluster: &Cluster) {
     load_rules(cluster, WATCH);
     reads_all(cluster);
-    // Another program that takes our rules away does not let anything out, and they are put back.
+    // If another program deletes our rules, nothing leaks, and they are restored.
     for host in ["h1", "h2"] {
         cluster.exec(host, &["nft", "delete", "table", "ip", "muster"]).success();
     }
@@ -444,7 +444,7 @@ fn await_connection(cluster: &Cluster) {
     });
 }
 
-/// A connection through a tunnel waits while the agent is replaced, and then goes on.
+/// A tunnelled connection stalls while the agent is replaced, and then resumes.
 fn a_killed_agent_breaks_no_connection(cluster: &Cluster) {
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| python(cluster, "h1", "far", &[READ, "slow"]));

@@ -1,4 +1,4 @@
-//! A port of a host that another program has (row 33).
+//! Host ports that another program already uses (row 33).
 
 use std::path::Path;
 use std::time::Instant;
@@ -18,7 +18,7 @@ const HERE: &str = "services:
     ports: [{ target: 80, published: 8033, mode: host }]
 ";
 
-/// Says that it listens, and does.
+/// Listens on the port and reports that it does.
 const SQUATTER: &str = "import socket, time
 listener = socket.create_server((\"0.0.0.0\", 8033))
 print(\"listens\", flush=True)
@@ -47,14 +47,14 @@ fn row_33_a_port_that_another_program_has_leaves_replicas_to_other_hosts() {
         wait_for("it answers", SOON, || cluster.page(host, 8033).is_some());
     }
 
-    // There is no host for a third one, and it is said why.
+    // No host can run a third replica, and the reason is reported.
     let began = Instant::now();
     cluster.muster("h3", &["scale", "-p", "here", "--detach", "here=3"]).success();
     let reasons = || {
         let replicas = cluster.ps("h2", "here").map(|detail| detail.replicas).unwrap_or_default();
         replicas.into_iter().filter_map(|replica| replica.reason).collect::<Vec<String>>()
     };
-    // Placed before its host had looked at its ports, it runs where nobody reaches it.
+    // If it was placed before its host checked its ports, it runs but is unreachable.
     let said =
         ["port taken (`h1`, `h2`, `h3`)", "port 8033/tcp on `h1` is in use by another program"];
     wait_for("it is said why", LATER, || {
@@ -74,7 +74,7 @@ fn row_33_a_port_that_another_program_has_leaves_replicas_to_other_hosts() {
     row_33_everywhere(&cluster);
 }
 
-/// Where every host has such a program, `up` says so before anything is changed.
+/// If the port is taken on every host, `up` reports that before changing anything.
 fn row_33_everywhere(cluster: &Cluster) {
     cluster.muster("h1", &["down", "-p", "here"]).success();
     HOSTS.iter().for_each(|host| squat(cluster, host, "another"));

@@ -1,4 +1,4 @@
-//! Web addresses with HTTPS on three hosts: requests, updates, WebSockets, failures, and certificates from an authority.
+//! HTTPS ingress on three hosts: requests, updates, WebSockets, failures, and certificates from a CA.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use crate::support::{Cluster, LATER, SOON, Visitors, example, wait_for};
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const SITE: &str = "photos.example";
 
-/// The page of the tests for updates, with web addresses instead of a published port.
+/// The app from the update tests, with ingress routes instead of a published port.
 fn site(version: u32) -> String {
     let text = pages(version);
     let ports = "    ports: [\"8081:8081\"]\n";
@@ -102,7 +102,7 @@ struct Socket {
     folder: PathBuf,
 }
 
-/// Answers what it reads, on any connection, after it has agreed to every protocol.
+/// Accepts any protocol upgrade, then echoes its input.
 const ECHO: &str = r#"import socketserver
 class Echo(socketserver.StreamRequestHandler):
     def handle(self):
@@ -187,12 +187,12 @@ fn a_service_sleeps_until_somebody_asks_for_it() {
     assert!(events.contains("a request is waiting"), "{events}");
 }
 
-/// Port of the authority.
+/// Port of the CA.
 const AUTHORITY: u16 = 14_000;
 /// Port on which it publishes its root certificate.
 const ROOT: u16 = 15_000;
 
-/// Starts a certificate authority outside the cluster. It finds every name at `site`.
+/// Starts a CA outside the cluster, which resolves every name to `site`.
 fn start_authority(cluster: &Cluster, folder: &Path, site: &str) -> String {
     let address = cluster.address("outside");
     let made = rcgen::generate_simple_self_signed([address.clone()]).expect("it is an address");

@@ -1,4 +1,4 @@
-//! One cluster across home, office and cloud: routers with NAT, addresses that change, and slow lines.
+//! One cluster across home, office and cloud: NAT routers, changing addresses and slow links.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! A cluster of muster on the hosts of a lab: the real binary, used as a person uses it.
+//! A muster cluster on lab hosts, driven through the real binary as a user would.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -34,7 +34,7 @@ impl Cluster {
         cluster
     }
 
-    /// Makes one cluster of all hosts; `options` are for `init`.
+    /// Joins all hosts into one cluster. `options` are passed to `init`.
     #[track_caller]
     pub(crate) fn gather(&self, options: &[&str]) {
         let hosts = self.hosts();
@@ -65,12 +65,12 @@ impl Cluster {
         self.start_agent_with(host, &[]);
     }
 
-    /// The same with options for the agent.
+    /// Starts an agent with extra options, and waits until it answers.
     pub(crate) fn start_agent_with(&self, host: &str, options: &[&str]) {
         self.start_program(host, MUSTER, options);
     }
 
-    /// The same with any version of muster.
+    /// Starts an agent from any muster binary, and waits until it answers.
     pub(crate) fn start_program(&self, host: &str, program: &str, options: &[&str]) {
         // Many labs share few cores. Without priority, agents would miss each other's probes.
         let nice = repository_file("tests/lab/nice.sh");
@@ -83,48 +83,48 @@ impl Cluster {
         });
     }
 
-    /// A token to join with.
+    /// Creates a join token.
     #[track_caller]
     pub(crate) fn token(&self) -> String {
         self.muster("h1", &["token", "create"]).success()
     }
 
-    /// `muster` in a host.
+    /// Runs `muster` on a host.
     pub(crate) fn muster(&self, host: &str, arguments: &[&str]) -> Ended {
         self.exec(host, &[&[MUSTER], arguments].concat())
     }
 
-    /// `muster` in a host, in a folder.
+    /// Runs `muster` in a folder on a host.
     pub(crate) fn muster_in(&self, host: &str, folder: &Path, arguments: &[&str]) -> Ended {
         self.exec_in(host, folder, &[&[MUSTER], arguments].concat())
     }
 
-    /// A line for the shell in a host, in a folder; `MUSTER` in it is the binary.
+    /// Runs a shell command in a folder on a host. `MUSTER` stands for the binary.
     pub(crate) fn shell(&self, host: &str, folder: &Path, line: &str) -> Ended {
         self.exec_in(host, folder, &["sh", "-c", &line.replace("MUSTER", MUSTER)])
     }
 
-    /// A line for the shell of an operator, in a folder: outside of the hosts, with a home there.
+    /// Runs a shell command as an operator outside the hosts, with a home directory in `folder`.
     pub(crate) fn operator(&self, folder: &Path, line: &str) -> Ended {
         let home = folder.join("home");
         let home = home.display();
         self.shell("outside", folder, &format!("mkdir -p {home}; export HOME={home}; {line}"))
     }
 
-    /// What `muster nodes` says on a host.
+    /// Returns the output of `muster nodes` on a host.
     #[track_caller]
     pub(crate) fn nodes(&self, host: &str) -> Vec<Node> {
         let text = self.muster(host, &["nodes", "--json"]).success();
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
-    /// What `muster ps` says of an app on a host; none when it knows no such app.
+    /// Returns the output of `muster ps` on a host, or `None` if it does not know the app.
     pub(crate) fn ps(&self, host: &str, app: &str) -> Option<AppDetail> {
         let ended = self.muster(host, &["ps", "--json", "-p", app]);
         serde_json::from_str(&ended.stdout).ok()
     }
 
-    /// Waits until a host sees so many live ones.
+    /// Waits until a host sees `n_hosts` live hosts.
     #[track_caller]
     pub(crate) fn await_alive(&self, host: &str, n_hosts: usize) -> Duration {
         wait_for(&format!("{host} sees {n_hosts} live hosts"), SOON, || {
@@ -135,7 +135,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until a host says that an app is as it should be.
+    /// Waits until a host reports that an app has settled.
     #[track_caller]
     pub(crate) fn await_settled(&self, host: &str, app: &str) -> Duration {
         wait_for(&format!("`{app}` is settled"), LATER, || {
@@ -143,7 +143,7 @@ impl Cluster {
         })
     }
 
-    /// Ids of the running containers of a Service on a host, by Docker.
+    /// Asks Docker for the ids of a service's running containers on a host.
     #[track_caller]
     pub(crate) fn containers(&self, host: &str, service: &str) -> Vec<String> {
         self.labelled(host, &format!("{SERVICE_LABEL}={service}"))
@@ -161,7 +161,7 @@ impl Cluster {
         last.expect("it was awaited").success()
     }
 
-    /// Running containers of a Service by host, by Docker; hosts without one are left out.
+    /// Asks Docker for a service's running containers per host. Omits hosts without any.
     #[track_caller]
     pub(crate) fn spread(&self, hosts: &[&str], service: &str) -> BTreeMap<String, usize> {
         let counts =
@@ -187,7 +187,7 @@ impl Cluster {
         [there, elsewhere.expect("there are two")]
     }
 
-    /// The page at a port of a host, asked from outside; none when it does not answer well.
+    /// Fetches the page at a host's port from outside. Returns `None` if the request fails.
     pub(crate) fn page(&self, host: &str, port: u16) -> Option<String> {
         let url = format!("http://{}:{port}/", self.address(host));
         let ended = self.exec("outside", &["curl", "-fsS", "-m", "5", &url]);

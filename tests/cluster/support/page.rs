@@ -19,7 +19,7 @@ pub(crate) const PAGE: &str = "services:
     deploy: { replicas: 6 }
 ";
 
-/// By the labels of the containers that really run.
+/// Asserts that each replica runs once, based on the labels of the running containers.
 pub(crate) fn each_replica_runs_once(cluster: &Cluster) {
     let mut count: BTreeMap<String, usize> = BTreeMap::new();
     for host in HOSTS {

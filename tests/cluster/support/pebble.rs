@@ -10,7 +10,7 @@ use muster_dns::hickory_proto::op::Message;
 use muster_dns::hickory_proto::rr::rdata::{A, TXT};
 use muster_dns::hickory_proto::rr::{RData, Record, RecordType};
 
-/// Nothing here takes nearly so long; it only ends a test that hangs.
+/// A generous timeout that only ends hung tests.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A running `pebble`.
@@ -107,7 +107,7 @@ fn run(config: &Path, checks: &Checks) -> Child {
     started.expect("`pebble` is installed; `make setup` does that")
 }
 
-/// Starts a DNS server. Every name has the address `site`, and a TXT record if a file in `folder` is called like it.
+/// Starts a DNS server. Every name resolves to `site`, and has a TXT record if `folder` has a file of that name.
 pub(crate) fn serve_names(site: Ipv4Addr, folder: &Path) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();

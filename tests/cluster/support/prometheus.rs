@@ -1,16 +1,16 @@
-//! A strict reader of the text that Prometheus scrapes (exposition format 0.0.4), for tests: it takes what
-//! the format allows and its conventions want, and nothing else. Knows no metric.
+//! A strict parser of the Prometheus exposition format 0.0.4, for tests. It accepts only what the format and its
+//! conventions allow, and knows no specific metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The samples by name and labels.
 pub(crate) type Samples = BTreeMap<(String, BTreeMap<String, String>), f64>;
 
-/// Reads a whole text.
+/// Parses a complete scrape.
 ///
 /// # Errors
 ///
-/// The first line that is not as it must be, and why.
+/// Returns the first invalid line and the reason.
 pub(crate) fn read(text: &str) -> Result<Samples, String> {
     if !text.ends_with('\n') {
         return Err("the last line has no end".to_owned());
@@ -104,7 +104,7 @@ fn number(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Where the first quote is that no backslash stands before.
+/// Returns the position of the first unescaped quote.
 fn closing_quote(text: &str) -> Option<usize> {
     let mut escaped = false;
     text.char_indices().find_map(|(at, c)| {

@@ -1,4 +1,4 @@
-//! Clients outside the cluster that request a page again and again while a test changes or breaks things.
+//! External clients that continuously request a page while a test changes or breaks things.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(80);
 /// TCP retransmits after 1, 3 and 7 s, so a lost packet is not a failure.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// They stop when they are dropped.
+/// Background clients, which stop when dropped.
 pub(crate) struct Visitors {
     visits: Arc<Mutex<Visits>>,
     stop: Sender<()>,
@@ -62,7 +62,7 @@ impl Visitors {
         self.visits.lock().expect("nobody panics with it").clone()
     }
 
-    /// Waits until so many requests have succeeded in total.
+    /// Waits until `count` requests have succeeded in total.
     #[track_caller]
     pub(crate) fn await_served(&self, count: usize) {
         wait_for(&format!("{count} pages are served"), SOON, || self.visits().served >= count);
@@ -82,7 +82,7 @@ impl Visits {
         self.failures.len()
     }
 
-    /// Returns true if no request has failed, apart from at most so many connections that were reset.
+    /// Returns true if the only failures are at most `n_max` connection resets.
     pub(crate) fn has_only_resets(&self, n_max: usize) -> bool {
         self.failed() <= n_max && self.failures.iter().all(|line| line.contains("reset by peer"))
     }

@@ -3,9 +3,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Timeout for what takes a second on an idle machine.
+/// Timeout for operations that take a second on an idle machine.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
-/// Timeout for what starts containers, one after the other, on a busy machine.
+/// Timeout for operations that start containers sequentially on a busy machine.
 pub(crate) const LATER: Duration = Duration::from_secs(180);
 
 const PAUSE_MIN: Duration = Duration::from_millis(100);

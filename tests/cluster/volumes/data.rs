@@ -127,7 +127,7 @@ fn an_external_volume_is_found(cluster: &Cluster) {
     assert_eq!(cluster.spread(&HOSTS, "photos"), [("h3".to_owned(), 2)].into());
     cluster.muster("h1", &["down", "-p", "photos"]).success();
 
-    // Nobody can tell which one is meant.
+    // With a second volume of that name, the reference is ambiguous.
     cluster.docker("h2", &["volume", "create", "wedding"]);
     cluster.docker("h3", &["volume", "create", "wedding"]);
     fill(cluster, "h2", "wedding");
@@ -151,7 +151,7 @@ fn an_external_volume_is_found(cluster: &Cluster) {
     cluster.muster("h1", &["down", "-p", "album"]).success();
 }
 
-/// Puts a file into a volume that tells the host.
+/// Writes a file that identifies the host into a volume.
 fn fill(cluster: &Cluster, host: &str, volume: &str) {
     let (mount, write) = (format!("{volume}:/files"), format!("echo {host} >/files/1.jpg"));
     cluster.docker(host, &["run", "--rm", "-v", &mount, "busybox:1", "sh", "-c", &write]);
@@ -229,7 +229,7 @@ fn a_volume_on_a_file_server_ties_nobody_to_a_host(cluster: &Cluster) {
     let hosts: BTreeSet<&str> = replicas.map(|change| change.host.as_str()).collect();
     assert_eq!(hosts, HOSTS.into(), "{plan:?}");
 
-    // The kernel of the lab may have no NFS, so a plugin mounts what runs.
+    // The lab's kernel may lack NFS, so the running service mounts through a plugin.
     let server = cluster.folder("server");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/support/nas.py");
     let socket = "/run/docker/plugins/nfs.sock";
@@ -300,7 +300,7 @@ fn nothing_starts_without_the_data_of_a_dead_host(cluster: &Cluster) {
     let missing = cluster.muster_in("h1", &album, &["plan"]);
     assert_eq!(missing.code, 1, "{missing:?}");
     assert!(missing.stderr.contains("`h3` did not respond and may have it"), "{missing:?}");
-    // What can start does, and it is said what is not known.
+    // Services that can start do so, and the output says what is unknown.
     let diary = cluster.compose("journal", &diary("db"));
     let ended = cluster.muster_in("h1", &diary, &["up"]);
     let words =

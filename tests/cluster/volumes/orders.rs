@@ -1,4 +1,4 @@
-//! Orders of everyday commands that must not lose data, or go back to old data.
+//! Sequences of everyday commands that must not lose data or revert to old data.
 
 use std::path::PathBuf;
 

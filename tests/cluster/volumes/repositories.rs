@@ -1,12 +1,12 @@
-//! Backs up to real servers outside the cluster: SFTP, S3 and REST. Each keeps a volume whose host is lost, and says what
-//! is wrong.
+//! Backups to real SFTP, S3 and REST servers outside the cluster. Each test recovers a volume whose host is lost, and
+//! checks the error messages.
 
 use std::path::{Path, PathBuf};
 
 use crate::support::{Cluster, LATER, SOON, fetch, wait_for};
 use crate::volumes::snapshots::{RESTIC, run, weaken_key};
 
-/// Has `rclone serve s3`, which that of the distribution lacks.
+/// Provides `rclone serve s3`, which the distribution's version lacks.
 const RCLONE: &str = "rclone=1.73.3";
 const FILE: &str = "services:
   store:
@@ -29,7 +29,7 @@ fn begin() -> (Cluster, PathBuf) {
     (cluster, folder)
 }
 
-/// Runs a line that must fail with these words.
+/// Runs a command that must fail with this message.
 #[track_caller]
 fn fails(cluster: &Cluster, folder: &Path, line: &str, words: &str) {
     let ended = cluster.shell("h1", folder, line);
@@ -71,7 +71,7 @@ fn await_port(cluster: &Cluster, port: u16) {
     });
 }
 
-/// Its disk has room for one backup. Nothing of it is in folders of the machine.
+/// An SSH server with disk space for one backup. It stores nothing in the machine's folders.
 const SSHD: &str = "set -e
     mount -t tmpfs tmpfs /run
     mkdir /run/sshd disk

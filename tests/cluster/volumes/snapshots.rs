@@ -12,7 +12,7 @@ use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
 
 pub(crate) const RESTIC: &str = "restic/restic:0.18.1";
 
-/// Runs a line for the shell on the first host, in the app's folder.
+/// Runs a shell command on the first host, in the app's folder.
 #[track_caller]
 pub(crate) fn run(cluster: &Cluster, folder: &Path, line: &str) -> String {
     cluster.shell("h1", folder, line).success()

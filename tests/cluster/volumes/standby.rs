@@ -1,4 +1,4 @@
-//! Lets volumes continue from standby copies on other hosts.
+//! Volume failover to standby copies on other hosts.
 
 use std::path::Path;
 
@@ -45,7 +45,7 @@ fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<Round> {
         .collect()
 }
 
-/// Waits until a copy was updated whose update began after this call.
+/// Waits for a standby sync that started after this call to finish.
 #[track_caller]
 fn await_round(cluster: &Cluster, hosts: &[&str]) {
     let before = rounds(cluster, hosts).len();

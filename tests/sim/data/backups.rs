@@ -1,5 +1,5 @@
-//! Backups and restores of the volume. A backup takes no time. A restore goes on beside later steps, and ends with its
-//! agent.
+//! Backups and restores of the volume. Backups are instantaneous. A restore runs concurrently with later steps, and
+//! dies with its agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) struct Backups {
 
 struct Restore {
     host: usize,
-    /// The run of the agent that does it.
+    /// The incarnation of the agent that runs the restore.
     life: u64,
     downloaded: Moment,
     is_frozen: bool,

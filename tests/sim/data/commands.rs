@@ -1,4 +1,4 @@
-//! The commands of a user, made of the same decisions as in the agent. Each returns whether it was accepted.
+//! User commands, built on the same logic as in the agent. Each returns whether it was accepted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl App {
         }
     }
 
-    /// Returns its Compose file in some version.
+    /// Returns the given version of the app's Compose file.
     fn file(self, version: u32) -> Revision {
         let mut file = Revision { app: self.name(), ..shop(0, "") };
         file.deployments.retain(|name, _| name.as_str() == "db");
@@ -83,12 +83,12 @@ impl Model {
         winner.filter(|winner| winner.intent == Intent::Run).cloned()
     }
 
-    /// The same if it has the volume.
+    /// Returns the current revision of a running app if it mounts the volume.
     pub(super) fn mounting(&self, at: usize, app: App) -> Option<SealedRevision> {
         self.running(at, app).filter(has_volume)
     }
 
-    /// Does what the agent does with a submit. A user who is warned about other copies of the data does not go on.
+    /// Handles a submit as the agent does. The user aborts if warned about other copies of the data.
     fn submit(&mut self, at: usize, revision: Revision, command: &str) -> Option<Admitted> {
         let opened = edits::with_origin(revision, command, self.world.wall(at));
         let (revision, view) = (SealedRevision::new(opened.clone()), self.core(at).view());
@@ -172,7 +172,7 @@ impl Model {
         self.world.change(at, Event::Asked(app, request)).then_some(())
     }
 
-    /// Drains a host, or ends that.
+    /// Drains or reactivates a host.
     pub(super) fn set_availability(
         &mut self,
         at: usize,
@@ -196,7 +196,7 @@ impl Model {
         let is_kept = admitted.removal.kept().contains_key(VOLUME);
         self.rescued = self.rescued.filter(|_| is_kept);
         if had_volume && !is_kept || admitted.removal.deleted.contains(VOLUME) {
-            // The plan has said so, and the command waits.
+            // The plan announced the deletion, and the command waits for it.
             self.is_doomed = true;
             let hosts = self.responding(at);
             self.await_result("`down -v`", |model| {
@@ -244,7 +244,7 @@ impl Model {
             moves::order(all, &current, VOLUME, &source, &target)
         })?;
         if waits && from != to && self.is_whole() {
-            // A command at the same moment may overrule it or hold it up, and this one fails.
+            // A concurrent command may override or block the move, which makes this one fail.
             self.await_result("`volume mv`", |model| {
                 is_owner(model, to)
                     || model.mounting(at, App::Blog).is_some()

@@ -1,4 +1,4 @@
-//! What volumes contain, and what an agent's executor and background tasks do with that. A copy takes no time, but may fail.
+//! Volume contents, and how the executor and background tasks change them. Copies are instantaneous but may fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,7 +128,7 @@ impl World {
             return Err(format!("volume `{name}` was handed over").into());
         }
         self.note(source, StandbyNews::HandedOver(name.clone(), to))?;
-        // The last changes take time, in which anything can happen.
+        // The final sync takes time, during which anything can happen.
         let is_starting =
             self.hosts[source].core.as_ref().is_none_or(|core| core.is_starting_on(name));
         if self.rng.below(3) == 0 || is_starting {
@@ -183,7 +183,7 @@ impl World {
         }
     }
 
-    /// Does one round of the tasks that complete moves and tend standby copies. Those are only updated if `is_due`.
+    /// Runs one round of the move and standby tasks. Standby copies are only updated if `is_due`.
     pub(crate) fn tend_volumes(&mut self, host: usize, is_due: bool) {
         let wall = self.wall(host);
         let Some(core) = self.hosts[host].core.as_ref().filter(|_| self.can_ask(host, host)) else {
